@@ -1,5 +1,5 @@
-//! Accounts of programs that run beside Belay and are no part of it: each is a ServiceAccount of its own, so that the
-//! audit log tells its writes from those of others.
+//! ServiceAccounts for the third-party tools that run alongside Belay. Each tool has a dedicated account, so that the
+//! audit log attributes its writes to it.
 
 use std::path::PathBuf;
 
@@ -13,11 +13,11 @@ use serde_json::json;
 use crate::control_plane::write_kubeconfig;
 use crate::world::Cluster;
 
-/// Makes the account `name` in a namespace of the same name, where it is missing, and a kubeconfig of it. It may write
-/// anything, as the person at the keyboard may: what it is allowed is not under test.
+/// Creates the ServiceAccount `name` in a namespace of the same name, if missing, and writes a kubeconfig for it. The
+/// account is a cluster admin, because its permissions are not under test.
 ///
 /// # Errors
-/// When the API server refuses the objects, or the file cannot be written.
+/// If the API server rejects the objects, or the file cannot be written.
 pub(crate) async fn kubeconfig(cluster: &Cluster, name: &str) -> anyhow::Result<PathBuf> {
     let objects = [
         json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name } }),
@@ -39,7 +39,7 @@ pub(crate) async fn kubeconfig(cluster: &Cluster, name: &str) -> anyhow::Result<
     Ok(path)
 }
 
-/// The user that such an account is to the API server.
+/// Returns the username of an account created by [`kubeconfig`].
 pub(crate) fn user(name: &str) -> String {
     format!("system:serviceaccount:{name}:{name}")
 }
@@ -48,6 +48,6 @@ async fn token(cluster: &Cluster, name: &str) -> anyhow::Result<String> {
     let accounts: Api<ServiceAccount> = Api::namespaced(cluster.client(), name);
     let hour: TokenRequest = serde_json::from_value(json!({ "spec": { "audiences": [], "expirationSeconds": 3600 } }))?;
     let answer = accounts.create_token_request(name, &PostParams::default(), &hour).await;
-    let answer = answer.with_context(|| format!("a token for {name}"))?;
-    answer.status.and_then(|status| status.token).context("a token request without an answer")
+    let answer = answer.with_context(|| format!("cannot request a token for {name}"))?;
+    answer.status.and_then(|status| status.token).context("the TokenRequest response has no token")
 }

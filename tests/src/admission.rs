@@ -1,4 +1,4 @@
-//! A validating webhook that a test plays itself: it sees each write that it is registered for, and says whether that may pass.
+//! A validating webhook served by the test itself, which allows or denies each write that it is registered for.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::world::Namespace;
 
-/// The server, behind a Service of the test's namespace; it ends when dropped.
+/// A webhook server behind a Service in the test's namespace. It stops when dropped.
 pub struct Webhook {
     /// `clientConfig` for its registration.
     pub client_config: Value,
@@ -23,10 +23,11 @@ pub struct Webhook {
 }
 
 impl Webhook {
-    /// Serves `refusal`, which is given the `request` of a review and answers the `status` that refuses it, or nothing.
+    /// Starts the server. `refusal` receives the `request` of an AdmissionReview and returns a `status` to deny it, or
+    /// `None` to allow it.
     ///
     /// # Errors
-    /// When the API server refuses the Service.
+    /// If the API server rejects the Service.
     pub async fn serve<F: Future<Output = Option<Value>> + Send + 'static>(
         ns: &Namespace,
         service: &str,
@@ -44,7 +45,7 @@ impl Webhook {
                 tokio::spawn(async move {
                     let Ok(stream) = acceptor.accept(stream).await else { return };
                     let service = service_fn(move |request| review(request, refusal.clone()));
-                    // The API server hangs up when who asked is gone.
+                    // The API server closes the connection when its own client disconnects.
                     drop(
                         hyper::server::conn::http1::Builder::new()
                             .serve_connection(TokioIo::new(stream), service)

@@ -1,10 +1,10 @@
-//! Plays GitHub's Actions Runner Controller (ARC) in one namespace: its controller, its listener, and GitHub behind
-//! both.
+//! Simulates GitHub's Actions Runner Controller (ARC) in one namespace: the controller, the listener and GitHub.
 //!
-//! Runners are real EphemeralRunner objects with a real pod each, with the names, labels, owners, finalizers and status
-//! fields of ARC ([`objects`]). A job starts at GitHub first ([`Player::start_job`]) and is told to the cluster later
-//! ([`Player::report`]), or never; so a test can stand in any moment of that race. A runner that is deleted goes when
-//! GitHub lets it go, and a job whose pod went before its end is counted as lost ([`Player::lost`]).
+//! Runners are real EphemeralRunner objects with one real pod each, and have ARC's names, labels, owners, finalizers
+//! and status fields ([`objects`]). A job starts at GitHub first ([`ArcSimulator::start_job`]) and is reported to the
+//! cluster later ([`ArcSimulator::report`]) or never, so a test can stop at any point in that race. A deleted runner
+//! remains until GitHub deregisters it. A job whose pod is deleted before the job finishes is recorded as lost
+//! ([`ArcSimulator::lost`]).
 
 mod controller;
 mod github;
@@ -32,10 +32,10 @@ pub use objects::{LINKED_LABEL, Listener, RUNNER_LABEL, RunnerSet, ephemeral_run
 /// The CustomResourceDefinitions.
 pub const CRDS: &str = include_str!("../fixtures/crds/actions.github.com.yaml");
 
-/// So many runners are created at once, as the real controller's workers would.
+/// Number of runners created concurrently, like the real controller's workers.
 const AT_ONCE: usize = 8;
 
-/// ARC at work; it stops when dropped, and lets its runners go.
+/// A running ARC simulation. Dropping it stops the controller and removes the runners' finalizers.
 pub struct Player<'a> {
     ns: &'a Namespace,
     github: Arc<GitHub>,
@@ -43,10 +43,10 @@ pub struct Player<'a> {
 }
 
 impl<'a> Player<'a> {
-    /// Installs the CustomResourceDefinitions where they are missing, and starts the controller.
+    /// Installs the CRDs if they are missing, and starts the controller.
     ///
     /// # Errors
-    /// When the API server refuses the definitions.
+    /// If the API server rejects the CRDs.
     pub async fn start(ns: &'a Namespace) -> anyhow::Result<Self> {
         ns.cluster().crds(CRDS).await?;
         let github = Arc::new(GitHub::default());
@@ -56,10 +56,10 @@ impl<'a> Player<'a> {
         Ok(Self { ns, github, _controller: AbortOnDropHandle::new(task) })
     }
 
-    /// A set of runners; `template` is merged into that of their pods (`{ "metadata": …, "spec": … }`).
+    /// Creates an EphemeralRunnerSet. `template` (`{ "metadata": …, "spec": … }`) is merged into its pod template.
     ///
     /// # Errors
-    /// When the API server refuses it.
+    /// If the API server rejects the object.
     pub async fn set(&self, name: &str, template: &Value) -> anyhow::Result<RunnerSet> {
         let mut spec: PodSpec = serde_json::from_value(json!({
             "restartPolicy": "Never",
@@ -69,21 +69,21 @@ impl<'a> Player<'a> {
         let mut set = RunnerSet::described(self.ns.name(), name, &serde_json::to_value(spec)?, template);
         let object: DynamicObject = serde_json::from_value(set.object())?;
         let made = self.ns.custom(&ephemeral_runner_sets()).create(&PostParams::default(), &object).await;
-        set.uid = made.with_context(|| format!("the runner set {name}"))?.uid().context("no UID")?;
+        set.uid = made.with_context(|| format!("cannot create runner set {name}"))?.uid().context("no UID")?;
         Ok(set)
     }
 
-    /// Creates runners and waits until all are online; answers their names, which are those of their pods.
+    /// Creates runners and waits until all are online. Returns their names, which are also the names of their pods.
     ///
     /// # Errors
-    /// When they are not online `within` that time.
+    /// If they are not online `within` the timeout.
     pub async fn runners(&self, set: &RunnerSet, count: usize, within: Duration) -> anyhow::Result<Vec<String>> {
         let names: Vec<String> = stream::iter(0..count)
             .map(|_| self.create(set))
             .buffer_unordered(AT_ONCE)
             .try_collect()
             .await
-            .with_context(|| format!("runners of {}", set.name))?;
+            .with_context(|| format!("cannot create the runners of {}", set.name))?;
         self.online(&names, within).await?;
         Ok(names)
     }
@@ -93,10 +93,10 @@ impl<'a> Player<'a> {
         Ok(self.api().create(&PostParams::default(), &object).await?.name_any())
     }
 
-    /// Waits until these runners have a Ready pod each and say so.
+    /// Waits until each of these runners reports a Ready pod.
     ///
     /// # Errors
-    /// When they are not `within` that time.
+    /// If they do not `within` the timeout.
     pub async fn online(&self, runners: &[String], within: Duration) -> anyhow::Result<()> {
         self.ns
             .eventually("runners to be online", within, async || {
@@ -105,24 +105,24 @@ impl<'a> Player<'a> {
                     all.iter().any(|one| one.name_any() == **name && one.data["status"]["ready"] == json!(true))
                 };
                 let missing = runners.iter().filter(|name| !online(name)).count();
-                ensure!(missing == 0, "{missing} of {} are not", runners.len());
+                ensure!(missing == 0, "{missing} of {} runners are not online", runners.len());
                 Ok(())
             })
             .await
     }
 
-    /// GitHub starts a job on an idle runner. The cluster does not know yet.
+    /// Starts a job on an idle runner at GitHub, without reporting it to the cluster.
     ///
     /// # Errors
-    /// When GitHub does not know the runner, or it has a job.
+    /// If the runner is not registered or already has a job.
     pub fn start_job(&self, runner: &str) -> anyhow::Result<Job> {
         self.github.start_job(runner)
     }
 
-    /// The listener tells the cluster of a job that has started: a merge PATCH of the runner's status.
+    /// Reports a started job to the cluster as the listener does, with a merge patch of the runner's status.
     ///
     /// # Errors
-    /// When the runner runs no job, or the API server refuses the patch.
+    /// If the runner has no running job, or the API server rejects the patch.
     pub async fn report(&self, runner: &str, listener: Listener) -> anyhow::Result<()> {
         let patch = Patch::Merge(listener.report(&self.github.job(runner)?));
         let params = PatchParams { field_manager: Some("ghalistener".to_owned()), ..PatchParams::default() };
@@ -130,19 +130,19 @@ impl<'a> Player<'a> {
         Ok(())
     }
 
-    /// A job starts and is reported at once.
+    /// Starts a job and reports it immediately.
     ///
     /// # Errors
-    /// As [`Player::start_job`] and [`Player::report`].
+    /// See [`ArcSimulator::start_job`] and [`ArcSimulator::report`].
     pub async fn assign(&self, runner: &str, listener: Listener) -> anyhow::Result<()> {
         self.start_job(runner)?;
         self.report(runner, listener).await
     }
 
-    /// The pod that the container hooks run a job's steps in: a bare one, which names the runner's pod by a label.
+    /// Creates the bare pod in which the container hooks run a job's steps. A label links it to the runner's pod.
     ///
     /// # Errors
-    /// When the API server refuses it.
+    /// If the API server rejects the pod.
     pub async fn workflow_pod(&self, runner: &str) -> anyhow::Result<PodInfo> {
         let containers = json!([{ "name": "job", "image": IDLE_IMAGE }]);
         self.ns
@@ -153,10 +153,10 @@ impl<'a> Player<'a> {
             .await
     }
 
-    /// A runner's job comes to its end: the runner exits with 0, and its pod succeeds.
+    /// Finishes a runner's job: the runner exits with code 0, and its pod succeeds.
     ///
     /// # Errors
-    /// When the runner runs no job, or its pod was asked to go before: then the job is lost.
+    /// If the runner has no running job, or its pod was already deleted, in which case the job is lost.
     pub async fn complete(&self, runner: &str) -> anyhow::Result<()> {
         let pod = self.ns.api::<Pod>().get_opt(runner).await?;
         let pod = pod.filter(|pod| pod.metadata.deletion_timestamp.is_none());
@@ -164,25 +164,25 @@ impl<'a> Player<'a> {
         self.ns.cluster().finish_pod(self.ns.name(), runner, 0)
     }
 
-    /// The runners that run a job.
+    /// Returns the runners that are running a job.
     pub fn running(&self) -> Vec<String> {
         self.github.running()
     }
 
-    /// The jobs whose pod went before their end.
+    /// Returns the jobs whose pod was deleted before they finished.
     pub fn lost(&self) -> Vec<String> {
         self.github.lost()
     }
 
-    /// The runner's object, where there is one.
+    /// Returns the EphemeralRunner, if it exists.
     ///
     /// # Errors
-    /// When the API server does not answer.
+    /// If the request fails.
     pub async fn runner(&self, name: &str) -> anyhow::Result<Option<DynamicObject>> {
         Ok(self.api().get_opt(name).await?)
     }
 
-    /// The EphemeralRunners of the namespace.
+    /// Returns the API for the namespace's EphemeralRunners.
     pub fn api(&self) -> Api<DynamicObject> {
         self.ns.custom(&ephemeral_runners())
     }
@@ -190,7 +190,7 @@ impl<'a> Player<'a> {
 
 impl Drop for Player<'_> {
     fn drop(&mut self) {
-        // Nobody would take the finalizers off any more, and the namespace could not go.
+        // Without the controller, the finalizers would block deletion of the namespace.
         self.ns.cluster().runtime().spawn(let_go(self.api()));
     }
 }

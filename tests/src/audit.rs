@@ -1,7 +1,7 @@
-//! Who wrote what: the API server's own audit log, read back.
+//! Reads the API server's audit log.
 //!
-//! "Steady state costs no writes" and "a dry run changes nothing" are promises about the API server, so they are
-//! checked where the API server records every write and its author.
+//! Tests use it to check guarantees such as "no writes in steady state" and "a dry run changes nothing", because the
+//! log records every write and its author.
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Seek as _, SeekFrom};
@@ -12,18 +12,18 @@ use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;
 
-/// How the keys begin under which the API server notes the webhooks that it passed over (Kubernetes,
+/// Prefix of the audit annotations that list the webhooks that failed open (Kubernetes,
 /// `staging/src/k8s.io/apiserver/pkg/admission/plugin/webhook/validating/dispatcher.go`).
 const FAILED_OPEN: &str = "failed-open.validating.webhook.admission.k8s.io/";
 
-/// One write that the API server answered.
+/// A write request that the API server responded to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Write {
-    /// When the API server was asked.
+    /// When the API server received the request.
     pub at: Timestamp,
-    /// The user that asked, such as `system:serviceaccount:belay-system:belay-controller`, or in whose name was asked.
+    /// The requesting or impersonated user, such as `system:serviceaccount:belay-system:belay-controller`.
     pub user: String,
-    /// What the client calls itself.
+    /// The client's user agent.
     pub agent: String,
     /// `create`, `update`, `patch`, `delete` or `deletecollection`.
     pub verb: String,
@@ -33,16 +33,16 @@ pub struct Write {
     pub namespace: String,
     /// The object's name, empty when the server chose it.
     pub name: String,
-    /// The HTTP status of the answer.
+    /// The HTTP status of the response.
     pub code: u16,
-    /// What the API server or a webhook said, where it said something.
+    /// The status message from the API server or a webhook, if any.
     pub message: String,
-    /// Whether the request was a dry run by its URL.
+    /// Whether the request's URL specified a dry run.
     pub dry_run: bool,
-    /// How many validating webhooks gave no answer and were passed over, by their `failurePolicy: Ignore`.
+    /// Number of validating webhooks that did not respond and were skipped under `failurePolicy: Ignore`.
     pub failed_open: usize,
-    /// What was to be written, a patch as it was sent; null for those resources whose bodies are not recorded (the
-    /// audit policy names those that are).
+    /// The request body: an object, or a patch as it was sent. Null unless the audit policy records bodies for the
+    /// resource.
     pub body: Value,
 }
 
@@ -95,19 +95,19 @@ struct ResponseStatus {
     message: String,
 }
 
-/// The writes of the users whose name starts with `user_prefix`, oldest first.
+/// Returns the writes of the users whose name starts with `user_prefix`, oldest first.
 ///
 /// # Errors
-/// When the log cannot be read or holds something that is no audit event.
+/// If the log cannot be read or contains a line that is not an audit event.
 pub fn writes(log: &Path, user_prefix: &str) -> anyhow::Result<Vec<Write>> {
     Ok(writes_since(log, 0, user_prefix)?.0)
 }
 
-/// As [`writes`], of those that stand behind this many bytes of the log; and where to read on the next time. For runs
-/// whose log is too long to be read as a whole again and again.
+/// Returns the [`writes`] after byte `offset` of the log, and the offset for the next call. Use this if the log is too
+/// long to read in full repeatedly.
 ///
 /// # Errors
-/// As [`writes`].
+/// See [`writes`].
 pub fn writes_since(log: &Path, offset: u64, user_prefix: &str) -> anyhow::Result<(Vec<Write>, u64)> {
     let mut text = String::new();
     let mut read = || {
@@ -120,7 +120,7 @@ pub fn writes_since(log: &Path, offset: u64, user_prefix: &str) -> anyhow::Resul
     // The last line may still be being written.
     let whole = text.rfind('\n').map_or("", |end| &text[..=end]);
     for line in whole.lines() {
-        let event: Event = serde_json::from_str(line).with_context(|| format!("no audit event: {line}"))?;
+        let event: Event = serde_json::from_str(line).with_context(|| format!("not an audit event: {line}"))?;
         if event.author().starts_with(user_prefix) {
             writes.push(Write::from(event));
         }

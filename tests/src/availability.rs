@@ -1,9 +1,8 @@
-//! How many pods of a workload were available at each moment, from a watch: between two polls a pod may go and another
-//! come, and nobody would have seen the gap.
+//! Tracks how many pods of a workload are available over time. It uses a watch, because polling could miss a gap
+//! between one pod's deletion and its replacement.
 //!
-//! A watch tells every change of the pods in the order in which they were written, so the least count that it passes
-//! through is the least there was. A pod counts as available while it is Ready and was not asked to go, as the
-//! ReplicaSet counts it where `minReadySeconds` is 0.
+//! A watch delivers every change in the order it was written, so the lowest observed count is the true minimum. A pod
+//! is available while it is Ready and not terminating, which matches the ReplicaSet if `minReadySeconds` is 0.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -21,20 +20,20 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::watching::events;
 use crate::world::{Namespace, PodInfo, eventually};
 
-/// A watch begins within a moment.
+/// Timeout for the watch to start.
 const BEGINS_WITHIN: Duration = Duration::from_secs(30);
 
-/// A running count; it ends when dropped.
+/// A running count of available pods. Counting stops when it is dropped.
 pub struct Availability {
     story: Arc<Mutex<Story>>,
     _watch: AbortOnDropHandle<()>,
 }
 
 impl Availability {
-    /// Begins to count the pods with the label `app` of this value.
+    /// Starts counting the pods whose `app` label has this value.
     ///
     /// # Errors
-    /// When the watch does not begin.
+    /// If the watch does not start.
     pub async fn watch(ns: &Namespace, app: &str) -> anyhow::Result<Self> {
         let story = Arc::new(Mutex::new(Story::new()));
         let pods: Api<Pod> = ns.api();
@@ -48,24 +47,24 @@ impl Availability {
         });
         let availability = Self { story, _watch: AbortOnDropHandle::new(watch) };
         eventually("a watch of the pods", BEGINS_WITHIN, async || {
-            availability.story.lock().least.map(drop).context("it has told nothing yet")
+            availability.story.lock().least.map(drop).context("the initial list has not finished")
         })
         .await?;
         Ok(availability)
     }
 
-    /// The fewest pods that were available at any moment since it began.
+    /// Returns the lowest number of available pods since the watch started.
     pub fn least(&self) -> usize {
         self.story.lock().least.unwrap_or_default()
     }
 
-    /// The most pods that were there at any moment, going ones left out.
+    /// Returns the highest number of pods that existed at the same time, excluding terminating pods.
     pub fn most_staying(&self) -> usize {
         self.story.lock().most
     }
 
     /// # Errors
-    /// When ever fewer than this were available, with what happened around it.
+    /// If fewer than `count` pods were available at any time. The error includes the timeline.
     pub fn ensure_never_fewer_than(&self, count: usize) -> anyhow::Result<()> {
         let story = self.story.lock();
         let least = story.least.unwrap_or_default();
@@ -77,7 +76,7 @@ impl Availability {
 struct Story {
     began: Instant,
     pods: BTreeMap<String, PodInfo>,
-    /// Between the begin and the end of a list pods are told in no order of time.
+    /// Whether a list is in progress. Listed pods do not arrive in chronological order.
     listing: bool,
     least: Option<usize>,
     most: usize,
@@ -112,7 +111,7 @@ impl Story {
             Event::Apply(pod) | Event::InitApply(pod) => {
                 let pod = PodInfo::from(pod);
                 let state = match (pod.terminating, pod.ready) {
-                    (true, _) => "going",
+                    (true, _) => "terminating",
                     (false, true) => "ready",
                     (false, false) => "not ready",
                 };

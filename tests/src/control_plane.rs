@@ -1,8 +1,8 @@
 //! A real control plane: etcd, kube-apiserver, kube-controller-manager and kube-scheduler as local processes.
 //!
-//! Everything listens on addresses of the instance's own octet, everything is kept in its work folder, and everything
-//! waits by condition: `start` returns when the API server says it is ready and the controllers are seen to work.
-//! A fault test stops, kills and starts one component while the rest goes on.
+//! All components listen on addresses with the instance's octet and store their files in its work directory. `start`
+//! polls until the API server is ready and the controllers are working. A fault test can stop, kill or start one
+//! component while the others keep running.
 
 mod component;
 mod flags;
@@ -28,23 +28,23 @@ pub use component::Problems;
 pub use flags::{Component, Options};
 pub use kubeconfig::{Identity, client_from, write_kubeconfig};
 
-/// How long a component may take to become ready on a busy machine; the slowest seen took 9 s.
+/// Timeout for a component to become ready on a busy machine. The slowest observed start took 9 s.
 const READY_WITHIN: Duration = Duration::from_secs(90);
 
-/// How long a component may take to end on SIGTERM: etcd takes 7 s with the API server connected, the others less.
+/// Timeout for a component to exit after SIGTERM. etcd is the slowest, at 7 s with the API server connected.
 const STOP_WITHIN: Duration = Duration::from_secs(30);
 
-/// How often a condition of the control plane itself is asked for while it starts.
+/// Polling interval while a component starts.
 const POLL: Duration = Duration::from_millis(50);
 
-/// What dies with the machine that an API server runs on. The controllers beside it, too: where they survive it, they
-/// wait for up to half a minute before they look again, each kind of object apart, and then it is Kubernetes' endpoints
-/// that lag behind its pods and cost requests.
+/// The components that fail together with the API server's machine. The controllers are included because surviving
+/// controllers back off for up to 30 seconds, separately for each kind. Endpoints would then lag behind pods, and
+/// requests would fail because of Kubernetes itself.
 const MACHINE: [Component; 3] = [Component::ApiServer, Component::ControllerManager, Component::Scheduler];
 
-/// A running control plane. Dropping it kills its programs at once and removes its work folder.
+/// A running control plane. Dropping it kills its processes immediately and removes its work directory.
 pub struct ControlPlane {
-    // Dropped in this order: first the programs, then the folder they write to.
+    // Fields are dropped in order: first the processes, then the directory they write to.
     components: [Mutex<Option<Supervised>>; 4],
     layout: Layout,
     client: kube::Client,
@@ -55,11 +55,11 @@ pub struct ControlPlane {
 }
 
 impl ControlPlane {
-    /// Starts all four programs and waits until the cluster works: the API server is ready and the
-    /// controller-manager has made the default ServiceAccount.
+    /// Starts all four components and waits until the API server is ready and the controller-manager has created the
+    /// default ServiceAccount.
     ///
     /// # Errors
-    /// When a program ends or is not ready in time, with the last lines of its log.
+    /// If a component exits or is not ready in time. The error includes the last lines of its log.
     pub async fn start(programs: &Programs, options: Options, spawner: Arc<Spawner>) -> anyhow::Result<Self> {
         let started = Instant::now();
         let instance = Instance::claim()?;
@@ -81,73 +81,72 @@ impl ControlPlane {
         Ok(control_plane)
     }
 
-    /// How long the start took.
     pub fn took(&self) -> Duration {
         self.took
     }
 
-    /// A cluster administrator's client, without retries of its own.
+    /// Returns a cluster admin client that does not retry.
     pub fn client(&self) -> kube::Client {
         self.client.clone()
     }
 
-    /// The instance's octet A.
+    /// Returns the instance's octet, the `A` in `127.A.0.0/16`.
     pub fn octet(&self) -> u8 {
         self.instance.octet()
     }
 
-    /// The work folder: logs in `logs/`, the audit log in `audit.log`.
+    /// Returns the work directory, which contains `logs/` and `audit.log`.
     pub fn folder(&self) -> &Path {
         self.instance.folder()
     }
 
-    /// The kubeconfig of an identity of this cluster.
+    /// Returns the path of an identity's kubeconfig.
     pub fn kubeconfig(&self, identity: Identity) -> PathBuf {
         self.layout.kubeconfig(identity)
     }
 
-    /// Where the API server listens.
+    /// Returns the API server's address.
     pub fn server(&self) -> SocketAddr {
         self.layout.server
     }
 
-    /// The authority that signed the API server's certificate.
+    /// Returns the path of the CA certificate that signed the API server's certificate.
     pub fn authority(&self) -> PathBuf {
         self.layout.pki.authority_file()
     }
 
-    /// The Unix socket where the API server expects a proxy into the pods' network.
+    /// Returns the Unix socket on which the API server expects a proxy into the pod network.
     pub fn proxy_socket(&self) -> PathBuf {
         self.layout.proxy_socket()
     }
 
-    /// The API server's audit log: one JSON event a line, of every write.
+    /// Returns the path of the audit log, which has one line of JSON per write.
     pub fn audit_log(&self) -> PathBuf {
         self.layout.audit_log()
     }
 
-    /// What forks this cluster's programs.
+    /// Returns the spawner that forks this cluster's processes.
     pub fn spawner(&self) -> &Arc<Spawner> {
         &self.spawner
     }
 
-    /// Programs of this control plane that ended without being told to.
+    /// Returns the components that exited unexpectedly.
     pub fn problems(&self) -> &Arc<Problems> {
         &self.problems
     }
 
-    /// The process id of a component, while it runs.
+    /// Returns the process ID of a running component.
     pub fn process_id(&self, component: Component) -> Option<u32> {
         self.slot(component).lock().as_ref().map(Supervised::id)
     }
 
-    /// Starts a component that was stopped or killed; returns when it is ready.
+    /// Starts a stopped or killed component and waits until it is ready.
     ///
     /// # Errors
-    /// When it runs already, ends, or is not ready in time.
+    /// If the component is already running, exits, or is not ready in time.
     pub async fn start_component(&self, component: Component) -> anyhow::Result<()> {
         if self.slot(component).lock().as_ref().is_some_and(Supervised::is_running) {
-            bail!("{component} runs already");
+            bail!("{component} is already running");
         }
         let command = self.layout.command(component);
         let log = self.layout.log(component);
@@ -156,28 +155,28 @@ impl ControlPlane {
         self.ready(component).await
     }
 
-    /// SIGTERM, and waits for the end: its port stays taken until then.
+    /// Sends SIGTERM and waits for the component to exit, which frees its port.
     ///
     /// # Errors
-    /// When the component does not run.
+    /// If the component is not running.
     pub async fn stop(&self, component: Component) -> anyhow::Result<()> {
         self.take(component)?.stop(STOP_WITHIN).await;
         Ok(())
     }
 
-    /// SIGKILL, and waits for the end.
+    /// Sends SIGKILL and waits for the component to exit.
     ///
     /// # Errors
-    /// When the component does not run.
+    /// If the component is not running.
     pub async fn kill(&self, component: Component) -> anyhow::Result<()> {
         self.take(component)?.stop(Duration::ZERO).await;
         Ok(())
     }
 
-    /// The machine dies that the API server, the controllers and the scheduler run on; etcd lives on.
+    /// Simulates a machine failure by killing the API server, controller-manager and scheduler. etcd keeps running.
     ///
     /// # Errors
-    /// When one of them does not run.
+    /// If one of them is not running.
     pub async fn lose_machine(&self) -> anyhow::Result<()> {
         for component in MACHINE {
             self.kill(component).await?;
@@ -185,10 +184,10 @@ impl ControlPlane {
         Ok(())
     }
 
-    /// What died in [`ControlPlane::lose_machine`] runs again; returns when it is ready.
+    /// Restarts the components killed by [`ControlPlane::lose_machine`] and waits until they are ready.
     ///
     /// # Errors
-    /// As [`ControlPlane::start_component`].
+    /// See [`ControlPlane::start_component`].
     pub async fn raise_machine(&self) -> anyhow::Result<()> {
         for component in MACHINE {
             self.start_component(component).await?;
@@ -196,10 +195,10 @@ impl ControlPlane {
         Ok(())
     }
 
-    /// Ends everything, clients of the API server before the API server before etcd.
+    /// Kills all components: first the API server's clients, then the API server, then etcd.
     ///
-    /// By SIGKILL: what they would save on SIGTERM is thrown away with the work folder, and the API server would wait
-    /// for its watchers.
+    /// Uses SIGKILL, because saved state is removed with the work directory anyway, and on SIGTERM the API server would
+    /// wait for its watchers.
     pub async fn stop_all(&self) {
         for component in Component::ALL.into_iter().rev() {
             let supervised = self.slot(component).lock().take();
@@ -214,7 +213,7 @@ impl ControlPlane {
     }
 
     fn take(&self, component: Component) -> anyhow::Result<Supervised> {
-        self.slot(component).lock().take().with_context(|| format!("{component} does not run"))
+        self.slot(component).lock().take().with_context(|| format!("{component} is not running"))
     }
 
     async fn ready(&self, component: Component) -> anyhow::Result<()> {
@@ -247,13 +246,13 @@ impl ControlPlane {
                 let request = http::Request::get("/readyz").body(Vec::new())?;
                 self.client.request_text(request).await?;
             }
-            // The default ServiceAccount is the first thing that a controller-manager does for everybody to see.
+            // The default ServiceAccount is the first visible result of a working controller-manager.
             Component::ControllerManager => {
                 tokio::net::TcpStream::connect(self.layout.controller_manager).await?;
                 let accounts: Api<ServiceAccount> = Api::namespaced(self.client.clone(), "default");
                 accounts.get("default").await?;
             }
-            // Serves its health endpoints before it schedules; scheduling itself needs nodes, which are not there yet.
+            // The scheduler serves its health endpoints before it schedules. There are no nodes yet to test scheduling.
             Component::Scheduler => {
                 tokio::net::TcpStream::connect(self.layout.scheduler).await?;
             }

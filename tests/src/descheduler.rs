@@ -1,7 +1,7 @@
-//! The real descheduler of one cluster, with one strategy: pods that do not tolerate a taint of their node are evicted.
+//! Runs the real descheduler with one strategy, which evicts pods that do not tolerate a taint on their node.
 //!
-//! It runs as a process of its own under a ServiceAccount of its own, and listens nowhere. Its policy names the
-//! namespace and the taint of one test, so that it is of no concern to others on the same cluster.
+//! It runs as a separate process with a dedicated ServiceAccount, and opens no port. Its policy is limited to one
+//! test's namespace and taint, so it does not affect other tests on the same cluster.
 
 use std::fs::OpenOptions;
 use std::path::PathBuf;
@@ -15,27 +15,27 @@ use crate::process::{self, Process};
 use crate::world::Namespace;
 use crate::{account, programs};
 
-/// The name of its namespace and of its ServiceAccount.
+/// Name of the descheduler's namespace and ServiceAccount.
 const NAME: &str = "descheduler";
 
-/// It ends at once on SIGTERM.
+/// Timeout for exiting after SIGTERM. The descheduler normally exits immediately.
 const STOP_WITHIN: Duration = Duration::from_secs(20);
 
-/// How many lines of its log an error shows.
+/// Number of log lines included in an error.
 const TAIL: usize = 25;
 
-/// The descheduler at work; it is killed when dropped.
+/// A running descheduler. It is killed when dropped.
 pub struct Descheduler {
     process: Process,
     log: PathBuf,
 }
 
 impl Descheduler {
-    /// Builds it where it is missing, and starts it: it looks every `interval` for pods of this namespace on nodes with
-    /// a taint of this key.
+    /// Builds the descheduler if necessary, and starts it. Every `interval`, it checks for pods of this namespace on
+    /// nodes with a taint of this key.
     ///
     /// # Errors
-    /// When it cannot be built or started.
+    /// If it cannot be built or started.
     pub async fn start(ns: &Namespace, taint: &str, interval: Duration) -> anyhow::Result<Self> {
         let cluster = ns.cluster();
         let program =
@@ -45,7 +45,7 @@ impl Descheduler {
         let policy = folder.join(format!("descheduler-{}.yaml", ns.name()));
         std::fs::write(&policy, policy_of(ns.name(), taint).to_string())
             .with_context(|| format!("cannot write {}", policy.display()))?;
-        // Beside the logs of the programs of pods, where a report finds it.
+        // Failure reports include the logs in this directory.
         let log = folder.join("logs/pods").join(format!("{}_descheduler.log", ns.name()));
         let file = OpenOptions::new().create(true).append(true).open(&log);
         let file = file.with_context(|| format!("cannot write {}", log.display()))?;
@@ -54,7 +54,7 @@ impl Descheduler {
             .arg(format!("--kubeconfig={}", kubeconfig.display()))
             .arg(format!("--policy-config-file={}", policy.display()))
             .arg(format!("--descheduling-interval={}s", interval.as_secs()))
-            // Neither metrics nor health are served.
+            // Disables the metrics and health endpoints.
             .args(["--secure-port=0", "--v=3"])
             .stdin(Stdio::null())
             .stdout(file.try_clone().context("cannot copy a file handle")?)
@@ -63,15 +63,15 @@ impl Descheduler {
         Ok(Self { process, log })
     }
 
-    /// The user that it is to the API server.
+    /// Returns the descheduler's username.
     pub fn user() -> String {
         account::user(NAME)
     }
 
-    /// What it has written to its log so far.
+    /// Returns the descheduler's log so far.
     ///
     /// # Errors
-    /// When it ended by itself, with the end of its log, or the log cannot be read.
+    /// If the descheduler has exited, or the log cannot be read.
     pub fn log(&self) -> anyhow::Result<String> {
         if let status @ Some(_) = self.process.status() {
             let end = process::tail(&self.log, TAIL);
@@ -80,13 +80,13 @@ impl Descheduler {
         std::fs::read_to_string(&self.log).with_context(|| format!("cannot read {}", self.log.display()))
     }
 
-    /// Ends it, and returns when it is gone.
+    /// Stops the descheduler and waits for it to exit.
     pub async fn stop(self) {
         self.process.terminate(STOP_WITHIN).await;
     }
 }
 
-/// JSON, which is YAML too.
+/// Returns the DeschedulerPolicy as JSON, which is valid YAML.
 fn policy_of(namespace: &str, taint: &str) -> serde_json::Value {
     let taints = "RemovePodsViolatingNodeTaints";
     json!({

@@ -1,4 +1,5 @@
-//! Which pod a connection to a Service goes to: kube-proxy's rule, for [`crate::service_proxy`] and [`crate::load`].
+//! Chooses the pod for a connection to a Service as kube-proxy does. Used by [`crate::service_proxy`] and
+//! [`crate::load`].
 
 use std::net::Ipv4Addr;
 
@@ -9,19 +10,19 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 pub struct Endpoint {
     /// The pod's address.
     pub address: Ipv4Addr,
-    /// The port there.
+    /// The pod's port.
     pub port: u16,
-    /// Takes new connections.
+    /// Whether the endpoint accepts new connections.
     pub ready: bool,
-    /// Would take connections, were it not terminating.
+    /// Like `ready`, but can also be true while the pod is terminating.
     pub serving: bool,
-    /// Its pod was asked to go.
+    /// Whether the pod is terminating.
     pub terminating: bool,
-    /// The pod's name, empty when the endpoint is of no pod.
+    /// The pod's name, or empty if the endpoint does not refer to a pod.
     pub pod: String,
 }
 
-/// The endpoints of a Service's slices for the Service's port of that name (empty for an unnamed one).
+/// Returns the endpoints in a Service's slices for the named port. The name is empty for an unnamed port.
 pub fn of_slices<'a>(slices: impl Iterator<Item = &'a EndpointSlice>, port_name: &str) -> Vec<Endpoint> {
     slices.flat_map(|slice| of_slice(slice, port_name)).collect()
 }
@@ -39,7 +40,7 @@ fn of_slice(slice: &EndpointSlice, port_name: &str) -> Vec<Endpoint> {
     endpoints
         .flat_map(|endpoint| {
             let conditions = endpoint.conditions.clone().unwrap_or_default();
-            // What a missing value means is said in the API's own documentation of these fields.
+            // The defaults for unset conditions follow the API documentation of these fields.
             let ready = conditions.ready.unwrap_or(true);
             let pod = endpoint.target_ref.as_ref().and_then(|target| target.name.clone());
             endpoint.addresses.iter().filter_map(move |address| {
@@ -56,8 +57,8 @@ fn of_slice(slice: &EndpointSlice, port_name: &str) -> Vec<Endpoint> {
         .collect()
 }
 
-/// The endpoint for the `turn`th connection: among the ready ones; when there is none, among those that still serve
-/// while they terminate (kube-proxy, `pkg/proxy/topology.go`, KEP-1669); else none.
+/// Chooses the endpoint for the `turn`th connection among the ready endpoints. If none is ready, falls back to those
+/// that are serving and terminating (kube-proxy, `pkg/proxy/topology.go`, KEP-1669).
 pub fn choose(endpoints: &[Endpoint], turn: usize) -> Option<&Endpoint> {
     let pick = |eligible: &dyn Fn(&Endpoint) -> bool| {
         let eligible: Vec<&Endpoint> = endpoints.iter().filter(|endpoint| eligible(endpoint)).collect();

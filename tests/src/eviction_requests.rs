@@ -1,8 +1,8 @@
-//! Plays Kubernetes' evictionrequest-controller (KEP-4563), which no program of 1.37 contains, in one namespace.
+//! Simulates the evictionrequest-controller (KEP-4563) in one namespace. Kubernetes 1.37 does not include it.
 //!
-//! As the fields' documentation says (`k8s.io/api/lifecycle/v1alpha1`): it makes one Eviction of all EvictionRequests
-//! for a pod, activates the pod's responders one after the other, and says how it ended ([`status`]); and it is the last
-//! responder itself, which calls the eviction API with a back-off. The API server checks each of its steps.
+//! It follows the field documentation in `k8s.io/api/lifecycle/v1alpha1`: it creates one Eviction for all
+//! EvictionRequests of a pod, activates the pod's responders in order, and reports the result ([`status`]). It also
+//! acts as the last responder, which calls the eviction API with backoff. The API server validates each step.
 
 mod status;
 
@@ -29,11 +29,11 @@ use status::Observed;
 
 pub use status::IMPERATIVE;
 
-/// The first pause of the last responder after a refusal. The real one's grows to a quarter of an hour as well.
+/// The last responder's initial backoff after a denial. As in the real controller, it grows to 15 minutes.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_mins(15);
 
-/// The controller, until it is dropped.
+/// A running simulated controller. It stops when dropped.
 pub struct Player {
     requests: Api<EvictionRequest>,
     evictions: Api<Eviction>,
@@ -47,17 +47,17 @@ impl Drop for Player {
 }
 
 impl Player {
-    /// Starts it for a namespace.
+    /// Starts the controller for a namespace.
     pub fn start(ns: &Namespace) -> Self {
         let controller = Controller { requests: ns.api(), evictions: ns.api(), pods: ns.api() };
         let task = ns.cluster().runtime().spawn(controller.run());
         Self { requests: ns.api(), evictions: ns.api(), task }
     }
 
-    /// Asks for the eviction of a pod; the answer is the request's name.
+    /// Creates an EvictionRequest for a pod and returns its name.
     ///
     /// # Errors
-    /// When the API server refuses it.
+    /// If the API server rejects it.
     pub async fn request(&self, pod: &PodInfo, requester: &str) -> anyhow::Result<String> {
         let request: EvictionRequest = serde_json::from_value(json!({
             "metadata": { "generateName": format!("{}-", pod.name) },
@@ -74,7 +74,7 @@ impl Player {
     /// Withdraws a request.
     ///
     /// # Errors
-    /// When the API server refuses it.
+    /// If the API server rejects the patch.
     pub async fn withdraw(&self, request: &str) -> anyhow::Result<()> {
         let intent = Patch::Merge(json!({ "spec": { "intent": status::WITHDRAWN } }));
         self.requests.patch(request, &PatchParams::default(), &intent).await.map(drop).context("EvictionRequest")
@@ -83,19 +83,19 @@ impl Player {
     /// Deletes a request, which withdraws it as well.
     ///
     /// # Errors
-    /// When the API server refuses it.
+    /// If the API server rejects the deletion.
     pub async fn delete(&self, request: &str) -> anyhow::Result<()> {
         self.requests.delete(request, &DeleteParams::default()).await.map(drop).context("EvictionRequest")
     }
 
-    /// The newest Eviction of a pod, as it is.
+    /// Returns a pod's newest Eviction.
     ///
     /// # Errors
-    /// When there is none.
+    /// If there is none.
     pub async fn eviction(&self, pod: &PodInfo) -> anyhow::Result<Value> {
         let all = self.evictions.list(&ListParams::default()).await?.items;
         let of_pod = all.into_iter().filter(|one| status::target(one).is_some_and(|(_, uid)| uid == pod.uid));
-        // Two may be of the same second; what is over is not written any more.
+        // Two can be created in the same second. A finished Eviction is not updated again, so it has the lower version.
         let version = |one: &Eviction| one.resource_version().and_then(|version| version.parse::<u64>().ok());
         let newest = of_pod.max_by_key(|one| (one.metadata.creation_timestamp.clone(), version(one)));
         Ok(serde_json::to_value(newest.with_context(|| format!("no Eviction of {}", pod.name))?)?)
@@ -108,7 +108,7 @@ struct Controller {
     pods: Api<Pod>,
 }
 
-/// When the last responder tries again, by the Eviction's UID.
+/// The time and backoff of the last responder's next attempt, by Eviction UID.
 type Tries = BTreeMap<String, (Instant, Duration)>;
 
 impl Controller {
@@ -128,20 +128,20 @@ impl Controller {
                 () = tokio::time::sleep_until(next_try.unwrap_or_else(Instant::now)), if next_try.is_some() => {}
             }
             if let Err(error) = self.pass(&mut tries).await {
-                tracing::debug!("not reconciled: {error:#}");
+                tracing::debug!("reconcile failed: {error:#}");
                 tries.entry(String::new()).or_insert((Instant::now() + FIRST_PAUSE, FIRST_PAUSE));
             }
         }
     }
 
-    /// Looks at everything once, as it is in the API.
+    /// Reconciles every object once, reading from the API server.
     async fn pass(&self, tries: &mut Tries) -> anyhow::Result<()> {
         tries.remove("");
         let requests = self.requests.list(&ListParams::default()).await?.items;
         let mut evictions = self.evictions.list(&ListParams::default()).await?.items;
         for request in requests.iter().filter(|request| request.spec.intent == status::EVICTION) {
             let Some(pod) = &request.spec.target.pod else { continue };
-            // One that failed is followed by another where somebody asks again.
+            // A failed Eviction is followed by a new one if the eviction is requested again.
             let is_of_pod =
                 |one: &Eviction| status::target(one) == Some((&pod.name, &pod.uid)) && !status::has_failed(one);
             if !evictions.iter().any(is_of_pod) {
@@ -173,7 +173,7 @@ impl Controller {
         Ok(())
     }
 
-    /// The names of requesters and responders are labels, for whoever looks for their own.
+    /// Sets the names of requesters and responders as labels, so that each can select its Evictions.
     async fn label(&self, eviction: &Eviction) -> anyhow::Result<()> {
         let labels = status::labels(eviction);
         if eviction.metadata.labels.as_ref() != Some(&labels) {
@@ -183,7 +183,7 @@ impl Controller {
         Ok(())
     }
 
-    /// The last responder's turn: calls the eviction API, and reports a refusal.
+    /// Acts as the last responder: calls the eviction API and reports a denial.
     async fn evict(&self, eviction: &Eviction, tries: &mut Tries) -> anyhow::Result<()> {
         let uid = eviction.uid().unwrap_or_default();
         let Some((pod, _)) = status::target(eviction) else { return Ok(()) };
@@ -208,7 +208,7 @@ impl Controller {
     }
 }
 
-/// As a time stands in the API.
+/// Truncates a timestamp to seconds, as the API stores it.
 fn whole_seconds(at: Timestamp) -> Timestamp {
     Timestamp::from_second(at.as_second()).unwrap_or(at)
 }

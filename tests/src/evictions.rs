@@ -1,5 +1,5 @@
-//! Who asked for evictions, how often, how long each waited, and what it did when it was refused: read from the API
-//! server's audit log, so that it is what really was asked and not what a program says of itself.
+//! Summarizes eviction requests: which client sent them, how often, how long it waited, and what it did after a denial.
+//! The data comes from the API server's audit log, so it does not depend on what a client reports about itself.
 
 use std::fmt;
 
@@ -8,47 +8,47 @@ use jiff::{SignedDuration, Timestamp};
 use crate::audit::Write;
 use crate::world::Namespace;
 
-/// What one evictor asked about one pod.
+/// One client's attempts to evict one pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Asked {
     /// The user, such as `system:serviceaccount:karpenter:karpenter`.
     pub user: String,
-    /// What the client calls itself, such as `kubectl`.
+    /// The client's user agent, such as `kubectl`.
     pub agent: String,
-    /// The pod that was to go.
+    /// The pod's name.
     pub pod: String,
-    /// When it asked and with which HTTP status it was answered, oldest first.
+    /// The time and HTTP status of each request, oldest first.
     pub answers: Vec<(Timestamp, u16)>,
-    /// When it deleted the pod without asking, where it did.
+    /// When the client deleted the pod directly, if it did.
     pub deleted: Option<Timestamp>,
 }
 
 impl Asked {
-    /// How often it was refused as a budget refuses.
+    /// Returns the number of requests denied with status 429.
     pub fn refused(&self) -> usize {
         self.answers.iter().filter(|(_, code)| *code == 429).count()
     }
 
-    /// Whether it was answered that the pod goes.
+    /// Returns whether an eviction was allowed.
     pub fn passed(&self) -> bool {
         self.answers.iter().any(|(_, code)| (200..300).contains(code))
     }
 
-    /// From the first refusal to the first pass; zero where it was never refused or never passed.
+    /// Returns the time from the first denial to the first allowed eviction, or zero if either is missing.
     pub fn waited(&self) -> SignedDuration {
         let refused = self.answers.iter().find(|(_, code)| *code == 429);
         let passed = self.answers.iter().find(|(_, code)| (200..300).contains(code));
         refused.zip(passed).map_or(SignedDuration::ZERO, |((from, _), (to, _))| to.duration_since(*from))
     }
 
-    /// The shortest and the longest time from a refusal to its next question.
+    /// Returns the shortest and longest time from a denial to the next request.
     pub fn asked_again_after(&self) -> Option<(SignedDuration, SignedDuration)> {
         let pairs = self.answers.windows(2).filter(|pair| pair[0].1 == 429);
         let gaps: Vec<SignedDuration> = pairs.map(|pair| pair[1].0.duration_since(pair[0].0)).collect();
         Some((*gaps.iter().min()?, *gaps.iter().max()?))
     }
 
-    /// In words.
+    /// Describes what the client did after a denial.
     pub fn when_refused(&self) -> String {
         if self.refused() == 0 {
             return "was not refused".to_owned();
@@ -66,10 +66,10 @@ impl Asked {
     }
 }
 
-/// What was asked about the pods of a namespace, by evictor and pod, in the order in which each was first asked about.
+/// Returns the eviction attempts in a namespace, grouped by client and pod, in the order of their first request.
 ///
 /// # Errors
-/// When the audit log cannot be read.
+/// If the audit log cannot be read.
 pub fn asked(ns: &Namespace) -> anyhow::Result<Vec<Asked>> {
     let mut writes = ns.cluster().writes_by("")?;
     writes.retain(|write| write.namespace == ns.name() && !write.dry_run);
@@ -80,7 +80,7 @@ fn collect(writes: &[Write]) -> Vec<Asked> {
     let mut all: Vec<Asked> = Vec::new();
     let evictions = writes.iter().filter(|write| write.resource == "pods/eviction" && write.verb == "create");
     for write in evictions {
-        // The program's file name; after it come a version that only some programs tell, and the machine's kind.
+        // The user agent starts with the binary's name, followed by an optional version and the platform.
         let agent = write.agent.split(['/', ' ']).next().unwrap_or_default();
         let known = all
             .iter_mut()
@@ -105,11 +105,10 @@ fn collect(writes: &[Write]) -> Vec<Asked> {
     all
 }
 
-/// A table for a person.
+/// A human-readable table of eviction attempts.
 #[derive(Debug)]
 pub struct Table<'a>(pub &'a [Asked]);
 
-/// What stands above its columns.
 const TITLES: [&str; 7] = ["who", "pod", "asked", "refused", "waited", "passed", "when refused"];
 
 impl fmt::Display for Table<'_> {
@@ -136,7 +135,7 @@ impl fmt::Display for Table<'_> {
     }
 }
 
-/// The name of an account without what all accounts begin with.
+/// Strips the ServiceAccount prefix from a username.
 fn short(user: &str) -> &str {
     user.strip_prefix("system:serviceaccount:").unwrap_or(user)
 }

@@ -1,12 +1,13 @@
-//! One running test cluster's own corner of the machine: an octet of `127.0.0.0/8` and a work folder.
+//! The resources that isolate one test cluster from others on the machine: an octet of `127.0.0.0/8` and a work
+//! directory.
 //!
-//! Linux answers on every address of `127.0.0.0/8`. An instance that owns the octet A has `127.A.0.0/16` for itself,
-//! so its programs and pods listen on the usual ports and never meet those of another instance. The octet is owned by
-//! holding a listener on `127.A.0.1:61000`: the kernel hands it to one process only and takes it back whatever way
-//! that process ends.
+//! Linux responds on every address of `127.0.0.0/8`. The instance that owns the octet A has exclusive use of
+//! `127.A.0.0/16`, so its processes and pods can listen on the usual ports without conflicts. A listener on
+//! `127.A.0.1:61000` is the lock on the octet: the kernel grants it to one process, and frees it however that process
+//! exits.
 //!
-//! A small shell process, the janitor, waits for the owner's end on a pipe and removes the work folder then. It holds a
-//! copy of the lock listener, so the next owner of A cannot come before the folder is gone.
+//! A small shell process, the janitor, waits on a pipe for the owner to exit and then removes the work directory. It
+//! holds a copy of the lock listener, so the octet cannot be claimed again until the directory is removed.
 
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, TcpListener};
@@ -18,18 +19,18 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context as _, bail};
 
-/// Where the lock listener of an instance is: the first port above Linux's default ephemeral range (32768 to 60999), so
-/// that no outgoing connection takes it.
+/// Port of the lock listener. It is the first port above Linux's default ephemeral range (32768 to 60999), so no
+/// outgoing connection uses it.
 const LOCK_PORT: u16 = 61000;
 
 /// 251 is the second octet of the Service addresses (`10.251.0.0/16`), 254 and 255 are used by VPN software.
 const LAST_OCTET: u8 = 250;
 
-/// Set to keep the work folder (logs, audit log, certificates) of a run after its end.
+/// Environment variable that keeps the work directory (logs, audit log, certificates) after a run.
 pub const KEEP: &str = "BELAY_E2E_KEEP";
 
-/// Waits for the end of standard input, then removes the folder `$0`. Programs that were killed with the owner may
-/// still write for a moment, so it tries again while something remains.
+/// Waits for EOF on standard input, then removes the directory `$0`. It retries, because processes that were killed
+/// with the owner may briefly continue to write.
 const JANITOR: &str = r#"
 trap '' INT TERM HUP
 read -r _
@@ -39,7 +40,7 @@ for _ in 1 2 3 4 5 6 7 8 9 10; do
 done
 "#;
 
-/// An octet of `127.0.0.0/8` and a folder that belong to this process.
+/// An octet of `127.0.0.0/8` and a work directory, both owned by this process.
 #[derive(Debug)]
 pub struct Instance {
     octet: u8,
@@ -49,10 +50,10 @@ pub struct Instance {
 }
 
 impl Instance {
-    /// Takes the lowest free octet and makes its folder, empty.
+    /// Claims the lowest free octet and creates an empty work directory for it.
     ///
     /// # Errors
-    /// When all octets are taken or the system's temporary folder cannot be written.
+    /// If all octets are in use or the system's temporary directory is not writable.
     pub fn claim() -> anyhow::Result<Self> {
         for octet in 1..=LAST_OCTET {
             let lock = match TcpListener::bind((Ipv4Addr::new(127, octet, 0, 1), LOCK_PORT)) {
@@ -67,29 +68,29 @@ impl Instance {
             let folder = folder_of(octet);
             match make_empty(&folder) {
                 Ok(()) => {}
-                // Left behind by another user of this machine: not ours to remove.
+                // The directory belongs to another user of this machine.
                 Err(error) if error.kind() == ErrorKind::PermissionDenied => continue,
                 Err(error) => {
-                    return Err(error).with_context(|| format!("cannot make the work folder {}", folder.display()));
+                    return Err(error).with_context(|| format!("cannot create the work directory {}", folder.display()));
                 }
             }
             let janitor = if std::env::var_os(KEEP).is_some() { None } else { Some(start_janitor(&folder, &lock)?) };
             return Ok(Self { octet, folder, janitor, _lock: lock });
         }
-        bail!("all of 127.1.0.1 to 127.{LAST_OCTET}.0.1 are taken on port {LOCK_PORT}: end some test runs first")
+        bail!("port {LOCK_PORT} is in use on all of 127.1.0.1 to 127.{LAST_OCTET}.0.1: stop some test runs first")
     }
 
-    /// The octet A of `127.A.0.0/16`.
+    /// Returns the octet A of `127.A.0.0/16`.
     pub fn octet(&self) -> u8 {
         self.octet
     }
 
-    /// `127.A.0.host`, an address for a program of the control plane.
+    /// Returns `127.A.0.host`, an address for a control plane component.
     pub fn address(&self, host: u8) -> Ipv4Addr {
         Ipv4Addr::new(127, self.octet, 0, host)
     }
 
-    /// The work folder; removed with the instance.
+    /// Returns the work directory, which is removed with the instance.
     pub fn folder(&self) -> &Path {
         &self.folder
     }
@@ -98,19 +99,19 @@ impl Instance {
 impl Drop for Instance {
     fn drop(&mut self) {
         if let Some(janitor) = &mut self.janitor {
-            // Closing its input is the sign; waiting makes "stopped" mean "gone".
+            // Closing its input triggers the removal. Wait, so that the directory is gone when `drop` returns.
             drop(janitor.stdin.take());
             let _ = janitor.wait();
         }
     }
 }
 
-/// The work folder of the instance that owns `octet`, whether it runs or not.
+/// Returns the work directory for `octet`, whether or not an instance is running.
 pub fn folder_of(octet: u8) -> PathBuf {
     std::env::temp_dir().join(format!("belay-{octet}"))
 }
 
-/// The octets that are owned by some process now.
+/// Returns the octets that a process currently owns.
 pub fn owned_octets() -> Vec<u8> {
     (1..=LAST_OCTET)
         .filter(|&octet| {
@@ -120,22 +121,22 @@ pub fn owned_octets() -> Vec<u8> {
         .collect()
 }
 
-/// Removes the work folders that nobody owns: what a machine that lost power, or a kill of every process, left behind.
+/// Removes work directories that have no owner, such as those left after a power loss or after the janitor was killed.
 ///
 /// # Errors
-/// When one cannot be removed.
+/// If a directory cannot be removed.
 pub fn remove_leftovers() -> anyhow::Result<Vec<PathBuf>> {
     let mut removed = Vec::new();
     for octet in 1..=LAST_OCTET {
         let folder = folder_of(octet);
-        // While this listener is held, nobody can start to use the folder.
+        // Holding the lock prevents a new instance from using the directory.
         let lock = TcpListener::bind((Ipv4Addr::new(127, octet, 0, 1), LOCK_PORT));
         if lock.is_err() || !folder.is_dir() {
             continue;
         }
         match std::fs::remove_dir_all(&folder) {
             Ok(()) => removed.push(folder),
-            // Another user's.
+            // The directory belongs to another user.
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {}
             Err(error) => return Err(error).with_context(|| format!("cannot remove {}", folder.display())),
         }
@@ -148,7 +149,7 @@ fn make_empty(folder: &Path) -> std::io::Result<()> {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    // Private: it holds the keys of a cluster administrator.
+    // The directory is private because it contains a cluster admin's keys.
     std::fs::DirBuilder::new().mode(0o700).create(folder)
 }
 
@@ -162,5 +163,5 @@ fn start_janitor(folder: &Path, lock: &TcpListener) -> anyhow::Result<Child> {
         .stdout(Stdio::from(OwnedFd::from(lock)))
         .stderr(Stdio::null())
         .spawn()
-        .context("cannot start sh, which removes the work folder when this process ends")
+        .context("cannot start sh, which removes the work directory when this process exits")
 }

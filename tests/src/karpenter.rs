@@ -1,10 +1,9 @@
-//! The real Karpenter of one cluster, with its kwok provider: it makes Node objects where a cloud would make machines,
-//! and the node agent plays those.
+//! Runs the real Karpenter with its kwok provider, which creates Node objects instead of machines. The node agent
+//! simulates those nodes.
 //!
-//! Karpenter runs as a process of its own under a ServiceAccount of its own, so that the audit log tells its writes
-//! from those of others, and listens on an address of the cluster's octet. [`Pool`] describes a NodePool whose nodes
-//! only the pods of one test go to. What it decided is read from its own log ([`Decision`]): that names the reason and
-//! counts the pods as Karpenter itself saw them.
+//! Karpenter runs as a separate process with a dedicated ServiceAccount, so that the audit log attributes its writes.
+//! It listens on an address with the cluster's octet. [`Pool`] describes a NodePool that is reserved for one test's
+//! pods. Karpenter's decisions are read from its log ([`Decision`]), which has the reason and the pod count it used.
 
 mod cloud;
 mod decisions;
@@ -28,40 +27,41 @@ use crate::{account, metrics, plain_http, programs};
 pub use decisions::Decision;
 pub use pool::{ANNOTATION_DO_NOT_DISRUPT, Consolidation, Pool, node_claims};
 
-/// The user that Karpenter is to the API server.
+/// Karpenter's username.
 pub const USER: &str = "system:serviceaccount:karpenter:karpenter";
 
-/// The name of its namespace and of its ServiceAccount.
+/// Name of Karpenter's namespace and ServiceAccount.
 const NAME: &str = "karpenter";
 
-/// The last octet of the address that it listens on: the control plane's own programs have those below.
+/// Last octet of Karpenter's address. The control plane components use the lower values.
 const HOST: u8 = 6;
 
-/// Ready within some seconds; a busy machine may take longer.
+/// Timeout for becoming ready, which takes a few seconds unless the machine is busy.
 const READY_WITHIN: Duration = Duration::from_mins(1);
 
-/// It ends at once on SIGTERM when it is idle, and lets its workers finish when it is not.
+/// Timeout for exiting after SIGTERM. Karpenter waits for running workers, and exits immediately if idle.
 const STOP_WITHIN: Duration = Duration::from_secs(20);
 
-/// How many lines of its log an error shows.
+/// Number of log lines included in an error.
 const TAIL: usize = 25;
 
-/// Karpenter at work; it is killed when dropped.
+/// A running Karpenter. It is killed when dropped.
 pub struct Karpenter {
     process: Process,
     log: PathBuf,
     metrics: SocketAddr,
     _cloud: AbortOnDropHandle<()>,
-    /// Dropped last: nothing of it outlives the cluster.
+    /// Dropped last, so that the cluster outlives the other fields.
     _cluster: Cluster,
 }
 
 impl Karpenter {
-    /// Builds Karpenter where it is missing, makes its definitions and its account where those are, starts it with these
-    /// feature gates (such as `PodDeletionCostManagement=true`) and waits until it is ready. One at a time in a cluster.
+    /// Starts Karpenter with these feature gates (such as `PodDeletionCostManagement=true`) and waits until it is
+    /// ready. Builds the binary and creates the CRDs and ServiceAccount if necessary. A cluster can run one Karpenter
+    /// at a time.
     ///
     /// # Errors
-    /// When it cannot be built, the API server refuses its objects, or it is not ready in time, with the end of its log.
+    /// If the build fails, the API server rejects an object, or Karpenter is not ready in time.
     pub async fn start(cluster: &Cluster, feature_gates: &[&str]) -> anyhow::Result<Self> {
         let program = tokio::task::spawn_blocking(programs::karpenter).await.context("the build was interrupted")??;
         prepare(cluster, &program).await?;
@@ -69,7 +69,7 @@ impl Karpenter {
         let kubeconfig = account::kubeconfig(cluster, NAME).await?;
         let address = Ipv4Addr::new(127, cluster.control_plane().octet(), 0, HOST);
         let (metrics, health) = (free(address, 8080)?, free(address, 8081)?);
-        // Beside the logs of the programs of pods, where a report finds it.
+        // Failure reports include the logs in this directory.
         let log = folder.join("logs/pods").join("karpenter_karpenter.log");
         let file = OpenOptions::new()
             .create(true)
@@ -83,7 +83,7 @@ impl Karpenter {
             .env("LISTEN_ADDRESS", address.to_string())
             .env("METRICS_PORT", metrics.port().to_string())
             .env("HEALTH_PROBE_PORT", health.port().to_string())
-            // The only one of its kind: an election would only delay its start.
+            // There is only one replica, so an election would only delay its start.
             .env("DISABLE_LEADER_ELECTION", "true")
             .env("FEATURE_GATES", feature_gates.join(","))
             .stdin(Stdio::null())
@@ -95,7 +95,7 @@ impl Karpenter {
             Self { process, log, metrics, _cloud: AbortOnDropHandle::new(cloud), _cluster: cluster.clone() };
         let ready = eventually("Karpenter to be ready", READY_WITHIN, async || {
             if let Some(status) = karpenter.process.status() {
-                bail!("it ended with {}", process::describe(Some(status)));
+                bail!("Karpenter exited with {}", process::describe(Some(status)));
             }
             let (status, body) = plain_http::get(health, "/readyz").await?;
             ensure!(status.is_success(), "HTTP {status}: {}", String::from_utf8_lossy(&body));
@@ -105,10 +105,11 @@ impl Karpenter {
         Ok(karpenter)
     }
 
-    /// Gives it a pod as its chart would, through which the API server reaches its metrics. No node has that pod.
+    /// Creates an unscheduled pod like the one in Karpenter's chart, through which the API server can reach its
+    /// metrics.
     ///
     /// # Errors
-    /// When the API server refuses it.
+    /// If the API server rejects the pod.
     pub async fn appear_as_pod(&self, cluster: &Cluster) -> anyhow::Result<()> {
         let pod = json!({
             "apiVersion": "v1", "kind": "Pod",
@@ -117,40 +118,40 @@ impl Karpenter {
                 "ports": [{"name": "http-metrics", "containerPort": self.metrics.port()}]}]},
         });
         cluster.kubectl(["apply", "-f", "-"]).stdin(&pod.to_string()).ok().await?;
-        // The service proxy takes it for the loopback address that Karpenter listens on.
+        // The service proxy maps this address to the loopback address that Karpenter listens on.
         let address = Ipv4Addr::new(10, cluster.control_plane().octet(), 0, HOST);
         let status = json!({"status": {"phase": "Running", "podIP": address, "podIPs": [{"ip": address}]}}).to_string();
         cluster.kubectl(["patch", "pod", NAME, "-n", NAME, "--subresource=status", "-p", &status]).ok().await.map(drop)
     }
 
-    /// Ends it, and returns when it is gone.
+    /// Stops Karpenter and waits for it to exit.
     pub async fn stop(self) {
         self.process.terminate(STOP_WITHIN).await;
     }
 
-    /// What it decided to disrupt since the cluster's first Karpenter started, oldest first.
+    /// Returns the disruption decisions since Karpenter first started in this cluster, oldest first.
     ///
     /// # Errors
-    /// When its log cannot be read, or it ended by itself.
+    /// If the log cannot be read, or Karpenter has exited.
     pub fn decisions(&self) -> anyhow::Result<Vec<Decision>> {
         self.ensure_running()?;
         decisions::read(&self.log)
     }
 
-    /// The API server's record of its writes to pods (evictions are creations of `pods/eviction`), oldest first.
+    /// Returns Karpenter's writes to pods from the audit log, oldest first. An eviction is a create of `pods/eviction`.
     ///
     /// # Errors
-    /// When the audit log cannot be read.
+    /// If the audit log cannot be read.
     pub fn pod_writes(cluster: &Cluster) -> anyhow::Result<Vec<Write>> {
         let mut writes = cluster.writes_by(USER)?;
         writes.retain(|write| write.resource.split('/').next() == Some("pods"));
         Ok(writes)
     }
 
-    /// The sum of all series of a metric of its own whose labels contain this text, 0 where there is none.
+    /// Sums the series of a Karpenter metric whose labels contain this text. Returns 0 if there are none.
     ///
     /// # Errors
-    /// When it does not answer.
+    /// If Karpenter does not respond.
     pub async fn counted(&self, name: &str, labels: &str) -> anyhow::Result<f64> {
         let (status, body) = plain_http::get(self.metrics, "/metrics").await?;
         ensure!(status.is_success(), "HTTP {status} from Karpenter's /metrics");
@@ -158,7 +159,7 @@ impl Karpenter {
     }
 
     /// # Errors
-    /// When it ended by itself, with the end of its log.
+    /// If Karpenter has exited. The error includes the last lines of its log.
     fn ensure_running(&self) -> anyhow::Result<()> {
         match self.process.status() {
             None => Ok(()),
@@ -174,12 +175,12 @@ impl Karpenter {
 async fn prepare(cluster: &Cluster, program: &Path) -> anyhow::Result<()> {
     let output = tokio::process::Command::new(program).arg("crds").output().await.context("cannot run Karpenter")?;
     ensure!(output.status.success(), "karpenter crds: {}", String::from_utf8_lossy(&output.stderr));
-    cluster.crds(&String::from_utf8(output.stdout).context("definitions that are no text")?).await?;
+    cluster.crds(&String::from_utf8(output.stdout).context("Karpenter's CRDs are not UTF-8")?).await?;
     let node_class = pool::node_class().to_string();
     cluster.kubectl(["apply", "-f", "-"]).stdin(&node_class).ok().await.map(drop)
 }
 
-/// The usual port, or a free one where some program of this machine holds the usual one on every address.
+/// Returns the usual port, or a free port if another process listens on the usual one on all addresses.
 fn free(address: Ipv4Addr, usual: u16) -> anyhow::Result<SocketAddr> {
     let listener = TcpListener::bind((address, usual)).or_else(|_| TcpListener::bind((address, 0)));
     let listener = listener.with_context(|| format!("cannot listen on {address}"))?;

@@ -1,8 +1,8 @@
-//! KEDA's operator, played: for each ScaledObject it makes the HorizontalPodAutoscaler that really governs the replicas,
-//! and keeps that one's bounds true to the ScaledObject's.
+//! Simulates KEDA's operator. For each ScaledObject, it creates the HorizontalPodAutoscaler that controls the replicas,
+//! and keeps its bounds in sync with the ScaledObject.
 //!
-//! The definition is KEDA's own (see [`programs::scaled_objects`]), so what Belay reads and writes has the shape that
-//! it has in production; the HorizontalPodAutoscaler is acted upon by the real controller.
+//! The CRD is KEDA's own (see [`programs::scaled_objects`]), so Belay reads and writes the same fields as in
+//! production. The real controller reconciles the HorizontalPodAutoscaler.
 
 use std::collections::BTreeMap;
 
@@ -19,38 +19,38 @@ use crate::programs;
 use crate::watching::{Change, changes};
 use crate::world::{Cluster, Namespace};
 
-/// The most replicas where a ScaledObject does not say (KEDA, `apis/keda/v1alpha1/scaledobject_types.go`).
+/// Default maximum replicas of a ScaledObject (KEDA, `apis/keda/v1alpha1/scaledobject_types.go`).
 const DEFAULT_MAXIMUM: i64 = 100;
 
-/// The fewest that the autoscaler keeps where a ScaledObject does not say, or says zero: going to zero and back is the
-/// operator's own part (KEDA, `apis/keda/v1alpha1/scaledobject_types.go`, `GetHPAMinReplicas`).
+/// The autoscaler's minimum if the ScaledObject's is unset or zero. The operator itself scales to and from zero
+/// (KEDA, `apis/keda/v1alpha1/scaledobject_types.go`, `GetHPAMinReplicas`).
 const DEFAULT_MINIMUM: i64 = 1;
 
-/// KEDA's resource.
+/// Returns the ScaledObject resource.
 pub fn scaled_objects() -> ApiResource {
     ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk("keda.sh", "v1alpha1", "ScaledObject"), "scaledobjects")
 }
 
-/// Installs KEDA's definition, where it is missing.
+/// Installs the ScaledObject CRD if it is missing.
 ///
 /// # Errors
-/// When it cannot be had, or the API server refuses it.
+/// If the CRD cannot be downloaded, or the API server rejects it.
 pub async fn define(cluster: &Cluster) -> anyhow::Result<()> {
     let definition = tokio::task::spawn_blocking(programs::scaled_objects).await;
     cluster.crds(&definition.context("the download was interrupted")??).await
 }
 
-/// The operator at work in one namespace; it ends when dropped, and leaves what it made.
+/// A simulated operator for one namespace. It stops when dropped, and leaves its objects in place.
 pub struct Keda<'a> {
     ns: &'a Namespace,
     _operator: AbortOnDropHandle<()>,
 }
 
 impl<'a> Keda<'a> {
-    /// Installs KEDA's definition where it is missing, and starts the operator.
+    /// Installs the ScaledObject CRD if it is missing, and starts the operator.
     ///
     /// # Errors
-    /// As [`define`].
+    /// See [`install_crd`].
     pub async fn play(ns: &'a Namespace) -> anyhow::Result<Self> {
         define(ns.cluster()).await?;
         let (objects, autoscalers) = (ns.custom(&scaled_objects()), ns.api());
@@ -58,10 +58,10 @@ impl<'a> Keda<'a> {
         Ok(Self { ns, _operator: AbortOnDropHandle::new(operator) })
     }
 
-    /// A ScaledObject of the Deployment of the same name.
+    /// Creates a ScaledObject that targets, and is named after, a Deployment.
     ///
     /// # Errors
-    /// When the API server refuses it.
+    /// If the API server rejects it.
     pub async fn scaled_object(&self, deployment: &str, minimum: i32, maximum: i32) -> anyhow::Result<()> {
         let object: DynamicObject = serde_json::from_value(json!({
             "apiVersion": "keda.sh/v1alpha1",
@@ -92,12 +92,12 @@ async fn operate(objects: Api<DynamicObject>, autoscalers: Api<HorizontalPodAuto
         let name = wanted["metadata"]["name"].as_str().unwrap_or_default();
         match autoscalers.patch(name, &params, &Patch::Apply(&wanted)).await {
             Ok(_) => drop(seen.insert(object.name_any(), wanted)),
-            Err(error) => tracing::warn!(%error, name, "the played operator cannot write an autoscaler"),
+            Err(error) => tracing::warn!(%error, name, "simulated KEDA failed to apply a HorizontalPodAutoscaler"),
         }
     }
 }
 
-/// What KEDA makes of a ScaledObject (KEDA, `controllers/keda/hpa.go`, `newHPAForScaledObject`), of what tests use.
+/// Builds the autoscaler as KEDA does (`controllers/keda/hpa.go`, `newHPAForScaledObject`), with the fields tests use.
 fn autoscaler_of(object: &DynamicObject) -> Value {
     let name = object.name_any();
     let spec = &object.data["spec"];

@@ -1,13 +1,13 @@
-//! What starts a real Kubernetes control plane for Belay's end-to-end tests, and what plays the rest of a cluster.
+//! The harness for Belay's end-to-end tests. It starts a real Kubernetes control plane and simulates the rest.
 //!
-//! Real here: etcd, kube-apiserver, kube-controller-manager, kube-scheduler, kubectl, Helm, and the `belay` binary
-//! itself. Played: the kubelets ([`node_agent`]), kube-proxy ([`service_proxy`], [`load`]) and the container images of
-//! test workloads. So everything that Belay meets at the API server is what it meets in production, and a request
-//! that a test counts as served went over a socket that was open only while its pod was up.
+//! etcd, kube-apiserver, kube-controller-manager, kube-scheduler, kubectl, Helm and the `belay` binary are real. The
+//! kubelets ([`node_agent`]), kube-proxy ([`service_proxy`], [`load`]) and the container images of test workloads are
+//! simulated. The API server therefore behaves as in production. A request that a test counts as served used a socket
+//! that was open only while its pod was running.
 //!
-//! Tests use [`world`]; the other modules are its parts, shared with `cargo xtask`.
+//! Tests use [`world`]. The other modules are its building blocks, which `cargo xtask` also uses.
 //!
-//! Linux only: every instance owns one octet of `127.0.0.0/8` (see [`instance`]).
+//! The harness runs only on Linux, because every instance owns one octet of `127.0.0.0/8` (see [`instance`]).
 
 #[cfg(not(target_os = "linux"))]
 compile_error!("the test cluster runs on Linux only: it needs all of 127.0.0.0/8, setpriv and /proc");

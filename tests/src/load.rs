@@ -1,7 +1,7 @@
-//! A client that counts: requests at a steady rate to a Service, and what became of each.
+//! A load generator that sends requests to a Service at a steady rate and records each result.
 //!
-//! It chooses among the endpoints as kube-proxy does, from a watch of its own, and opens a new connection for each
-//! request: a request fails exactly where a real client's would have, and "0 failed requests" is a measurement.
+//! It watches the endpoints, chooses among them as kube-proxy does, and opens a new connection for each request. A
+//! request therefore fails exactly when a real client's request would.
 
 use std::fmt;
 use std::io::ErrorKind;
@@ -29,70 +29,69 @@ use crate::plain_http;
 use crate::service_proxy::SERVICE_NAME;
 use crate::watching::{Change, changes};
 
-/// How long a request may take; a pod answers within a millisecond, so a longer wait is an outage to a user.
+/// Request timeout. A pod responds within a millisecond, so a user would see a longer wait as an outage.
 const REQUEST_WITHIN: Duration = Duration::from_secs(2);
 
-/// How long a Service may take to get its first endpoint. EndpointSlices follow pods late by a second where two changes
-/// come in quick succession (the controller's own back-off over a stale cache).
+/// Timeout for a Service's first endpoint. EndpointSlices lag a second behind pods after two changes in quick
+/// succession, because the controller backs off when its cache is stale.
 const ENDPOINT_WITHIN: Duration = Duration::from_secs(30);
 
-/// How many failures are kept with their times and pods; the counts go on.
+/// Number of failures that are recorded in detail. Later failures are only counted.
 const FAILURES_KEPT: usize = 200;
 
-/// What went wrong with a request.
+/// The reason a request failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Failure {
     /// The Service had no endpoint to choose.
     NoEndpoint,
-    /// Nobody listened at the endpoint.
+    /// The connection was refused.
     Refused,
-    /// The connection ended before the whole answer was there.
+    /// The connection closed before the response was complete.
     Reset,
-    /// No answer in time.
+    /// No response arrived in time.
     TimedOut,
-    /// An answer, but not 200.
+    /// The response status was not 200.
     BadStatus,
 }
 
 /// A failed request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failed {
-    /// When it was sent, since the load began.
+    /// When the request was sent, relative to the start of the load.
     pub at: Duration,
-    /// What went wrong.
+    /// The reason the request failed.
     pub what: Failure,
     /// The pod it was sent to, empty when there was none.
     pub pod: String,
 }
 
-/// What became of the requests so far.
+/// The results of the requests so far.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Served {
-    /// Answered with 200.
+    /// Responses with status 200.
     pub ok: u64,
     /// The Service had no endpoint.
     pub no_endpoint: u64,
-    /// Nobody listened.
+    /// The connection was refused.
     pub refused: u64,
-    /// The connection ended early.
+    /// The connection closed early.
     pub reset: u64,
-    /// No answer within 2 s.
+    /// No response within 2 s.
     pub timed_out: u64,
-    /// Answered with another status than 200.
+    /// Responses with a status other than 200.
     pub bad_status: u64,
-    /// When the first request that failed was sent, since the load began.
+    /// When the first failed request was sent, relative to the start of the load.
     pub first_failure: Option<Duration>,
     /// When the last request that failed was sent.
     pub last_failure: Option<Duration>,
-    /// The longest time between two good answers (or from the last good one until now): how long a user would have
-    /// seen nothing.
+    /// The longest time between two successful responses, or since the last one. A user would see this as an outage.
     pub longest_gap: Duration,
-    /// The first failures one by one.
+    /// Details of the first failures.
     pub failures: Vec<Failed>,
 }
 
 impl Served {
-    /// How many requests failed, whatever the reason.
+    /// Returns the total number of failed requests.
     pub fn failed(&self) -> u64 {
         self.no_endpoint + self.refused + self.reset + self.timed_out + self.bad_status
     }
@@ -168,7 +167,7 @@ impl Count {
     }
 }
 
-/// A Service's port as the load sees it.
+/// The Service port that receives the load.
 #[derive(Debug, Clone)]
 struct Target {
     slices: Api<EndpointSlice>,
@@ -177,10 +176,11 @@ struct Target {
 }
 
 impl Load {
-    /// Starts `per_second` requests a second to the first port of a Service, once it has an endpoint.
+    /// Waits for the Service to have an endpoint, then starts sending `per_second` requests per second to its first
+    /// port.
     ///
     /// # Errors
-    /// When the Service does not exist, has no port, or gets no endpoint within 30 s.
+    /// If the Service does not exist, has no port, or gets no endpoint within 30 s.
     pub async fn start(
         client: kube::Client,
         network: Arc<Network>,
@@ -188,7 +188,7 @@ impl Load {
         service: &str,
         per_second: u32,
     ) -> anyhow::Result<Self> {
-        ensure!(per_second > 0, "a load of no requests");
+        ensure!(per_second > 0, "the request rate must be greater than zero");
         let services: Api<Service> = Api::namespaced(client.clone(), namespace);
         let found = services.get(service).await.with_context(|| format!("Service {namespace}/{service}"))?;
         let mut ports = found.spec.into_iter().flat_map(|spec| spec.ports.unwrap_or_default());
@@ -217,35 +217,35 @@ impl Load {
         })
     }
 
-    /// What became of the requests so far.
+    /// Returns the results so far.
     pub fn so_far(&self) -> Served {
         self.count.lock().until(Instant::now())
     }
 
-    /// Waits for `more` good answers from now on.
+    /// Waits for `more` additional successful responses.
     ///
     /// # Errors
-    /// When they have not come `within` that time.
+    /// If they do not arrive `within` the timeout.
     pub async fn ok(&self, more: u64, within: Duration) -> anyhow::Result<()> {
         let mut answered = self.answered.clone();
         let goal = *answered.borrow() + more;
         let waited = tokio::time::timeout(within, answered.wait_for(|count| *count >= goal)).await;
         if waited.is_err() {
-            bail!("fewer than {more} more good answers within {within:?}: {}", self.so_far());
+            bail!("fewer than {more} additional successful responses within {within:?}: {}", self.so_far());
         }
         Ok(())
     }
 
-    /// Stops sending, waits for what is under way, and says what became of it all.
+    /// Stops sending, waits for requests in flight, and returns the results.
     pub async fn stop(mut self) -> Served {
         drop(self.stop.take());
-        // It ends by itself once the last request is answered or given up.
+        // The task finishes when the last request completes or times out.
         let _ = (&mut self.task).await;
         self.so_far()
     }
 }
 
-/// Keeps the Service's endpoints known.
+/// Watches the Service's endpoints and publishes them to `known`.
 async fn follow(target: Target, known: watch::Sender<Arc<Vec<Endpoint>>>) {
     let of_service = watcher::Config::default().labels(&format!("{SERVICE_NAME}={}", target.service));
     let mut slices = std::collections::BTreeMap::new();
@@ -275,7 +275,7 @@ struct Sender {
 impl Sender {
     async fn run(self: Arc<Self>, every: Duration, mut stopped: oneshot::Receiver<()>) {
         let mut ticks = tokio::time::interval(every);
-        // A machine that cannot keep up sends fewer requests, not a burst of late ones.
+        // An overloaded machine sends fewer requests instead of a burst of late ones.
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let mut requests = JoinSet::new();
         for turn in 0.. {
@@ -319,7 +319,7 @@ impl Sender {
     }
 }
 
-/// One GET over a connection of its own, read to the end.
+/// Sends one GET on a new connection and reads the full response.
 async fn get(address: SocketAddr) -> Result<(), Failure> {
     let stream = TcpStream::connect(address).await.map_err(|error| match error.kind() {
         ErrorKind::ConnectionRefused => Failure::Refused,

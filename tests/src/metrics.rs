@@ -1,17 +1,17 @@
-//! Numbers from what a program serves at `/metrics`, in Prometheus' text format.
+//! Reads values from the Prometheus text format that a process serves at `/metrics`.
 
 use anyhow::Context as _;
 
-/// The sum of all series of a metric whose labels contain this text, 0 where there is none.
+/// Sums the series of a metric whose labels contain this text. Returns 0 if there are none.
 ///
 /// # Errors
-/// When a value is no number.
+/// If a value is not a number.
 pub fn sum(text: &str, name: &str, labels: &str) -> anyhow::Result<f64> {
     let of_metric = |line: &&str| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(['{', ' ']));
     let lines = text.lines().filter(of_metric).filter(|line| line.contains(labels));
     let values = lines.map(|line| {
         let value = line.rsplit(' ').next().and_then(|value| value.parse::<f64>().ok());
-        value.with_context(|| format!("no metric: {line}"))
+        value.with_context(|| format!("invalid metric line: {line}"))
     });
     values.sum()
 }

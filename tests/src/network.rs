@@ -1,10 +1,9 @@
-//! The pods' network: an address of `10.A.0.0/16` for each pod, and where it is really listened to.
+//! The pod network: assigns each pod an address in `10.A.0.0/16` and maps it to a real listening address.
 //!
-//! The API server refuses loopback addresses in EndpointSlices and nobody on this machine owns `10.A.x.y`, so what a
-//! pod with that address serves listens on `127.A.x.y`. The port is the pod's own, unless another program of this
-//! machine listens on that port of *every* address, or it is one that only root may listen on; then another one is taken
-//! and remembered here. Everything that
-//! connects to a pod asks [`Network::reach`].
+//! The API server rejects loopback addresses in EndpointSlices, and this machine does not own `10.A.x.y`. A pod with
+//! that address therefore listens on `127.A.x.y`. It uses its own port, unless that port is privileged or another
+//! process listens on it on *every* address. In that case, a free port is chosen and recorded here. Every connection to
+//! a pod must be resolved with [`Network::resolve`].
 
 use std::collections::{HashMap, HashSet};
 use std::io::ErrorKind;
@@ -13,10 +12,10 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use anyhow::{Context as _, bail};
 use parking_lot::Mutex;
 
-/// Hosts 0 and 255 of each third octet are left out: they look like network and broadcast addresses to people.
+/// Hosts per third octet. Hosts 0 and 255 are skipped because they look like network and broadcast addresses.
 const HOSTS: u32 = 254;
 
-/// The third octet 0 belongs to the control plane's own programs.
+/// Number of third octets. Octet 0 is reserved for the control plane components.
 const BLOCKS: u32 = 255;
 
 /// The pods' addresses of one instance.
@@ -28,24 +27,24 @@ pub struct Network {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Where the search for a free address goes on: an address that was just given back is used last, so that a client
-    /// with a stale view meets nobody, as in most real networks, instead of a stranger.
+    /// Where the search for a free address continues. A freed address is reused last, so that a client with stale
+    /// endpoints reaches no pod instead of the wrong one, as in most real networks.
     next: u32,
     used: HashSet<Ipv4Addr>,
-    /// Ports of pods that could not be had on their own number.
+    /// The substitute ports for pod ports that were unavailable.
     moved: HashMap<(Ipv4Addr, u16), u16>,
 }
 
 impl Network {
-    /// The network `10.octet.0.0/16`.
+    /// Creates the network `10.octet.0.0/16`.
     pub fn new(octet: u8) -> Self {
         Self { octet, state: Mutex::default() }
     }
 
-    /// A free address. Give it back with [`Network::release`].
+    /// Allocates a free address. Free it with [`Network::release`].
     ///
     /// # Errors
-    /// When all of some 64,000 addresses are in use.
+    /// If all of the roughly 64,000 addresses are in use.
     pub fn allocate(&self) -> anyhow::Result<Ipv4Addr> {
         let mut state = self.state.lock();
         for _ in 0..BLOCKS * HOSTS {
@@ -59,14 +58,14 @@ impl Network {
         bail!("every address of 10.{}.0.0/16 is in use", self.octet)
     }
 
-    /// Gives an address back.
+    /// Frees an address.
     pub fn release(&self, address: Ipv4Addr) {
         let mut state = self.state.lock();
         state.used.remove(&address);
         state.moved.retain(|(of, _), _| *of != address);
     }
 
-    /// The loopback address that stands for a pod's address; other addresses stand for themselves.
+    /// Maps a pod address to its loopback address. Other addresses are returned unchanged.
     pub fn local(&self, address: Ipv4Addr) -> Ipv4Addr {
         match address.octets() {
             [10, octet, x, y] if octet == self.octet => Ipv4Addr::new(127, octet, x, y),
@@ -74,20 +73,20 @@ impl Network {
         }
     }
 
-    /// Where a connection to this address and port has to go.
+    /// Returns the real socket address for this address and port.
     pub fn reach(&self, address: Ipv4Addr, port: u16) -> SocketAddr {
         let moved = self.state.lock().moved.get(&(address, port)).copied();
         SocketAddr::new(IpAddr::V4(self.local(address)), moved.unwrap_or(port))
     }
 
-    /// Listens for a pod.
+    /// Opens a listener for a pod.
     ///
     /// # Errors
-    /// When the pod itself listens there already, or the system refuses.
+    /// If the pod already listens on this port, or binding fails.
     pub fn listen(&self, address: Ipv4Addr, port: u16) -> anyhow::Result<TcpListener> {
         let local = self.local(address);
         let listener = match TcpListener::bind((local, port)) {
-            // Taken on every address of the machine, or a port that only root may use.
+            // The port is in use on every address of the machine, or is privileged.
             Err(error) if matches!(error.kind(), ErrorKind::AddrInUse | ErrorKind::PermissionDenied) => {
                 let other = TcpListener::bind((local, 0)).with_context(|| format!("cannot listen on {local}"))?;
                 let number = other.local_addr().context("a listener without an address")?.port();
@@ -103,10 +102,10 @@ impl Network {
         Ok(listener)
     }
 
-    /// The address that a program of a pod has to listen on instead of `0.0.0.0:port`.
+    /// Returns the address that a pod's process must listen on instead of `0.0.0.0:port`.
     ///
     /// # Errors
-    /// As [`Network::listen`].
+    /// See [`Network::listen`].
     pub fn listen_address(&self, address: Ipv4Addr, port: u16) -> anyhow::Result<SocketAddr> {
         self.listen(address, port)?.local_addr().context("a listener without an address")
     }

@@ -1,13 +1,13 @@
-//! Plays the kubelets: every Node labelled `belay.dev/simulated=true` becomes Ready, and pods bound to it run.
+//! Simulates the kubelets: every Node labeled `belay.dev/simulated=true` becomes Ready, and pods bound to it run.
 //!
-//! Pods of the image `belay.dev/web` are served by an HTTP server of this process, pods of an image that a program is
-//! registered for ([`NodeAgent::play`]) run that program, and all others are containers that do nothing. Each pod has
-//! an address of its own, is Ready only while it really serves, is stopped as a kubelet would stop it (preStop, grace
-//! period, SIGKILL), and its object is deleted when it has ended.
+//! An HTTP server in this process serves pods with the image `belay.dev/web`. Pods whose image has a registered program
+//! ([`NodeAgent::register_program`]) run that program. All other containers do nothing. Each pod has its own address
+//! and is Ready only while it serves. It is stopped as a kubelet would stop it (preStop, grace period, SIGKILL), and
+//! its object is deleted after it has terminated.
 //!
-//! One watch of nodes, one of pods, one task a node for its heartbeat and one a pod. The agent keeps nothing that it
-//! could not rebuild from a list, and every write is repeated until the API server has answered it, so an outage of
-//! the API server only delays it, as it does a kubelet.
+//! The agent runs one node watch, one pod watch, one heartbeat task per node and one task per pod. It can rebuild all
+//! of its state from a list, and retries every write until the API server responds. As with a kubelet, an API server
+//! outage only delays it.
 
 mod container;
 mod environment;
@@ -40,19 +40,19 @@ use crate::watching::{Change, Key, changes};
 
 pub use program::Program;
 
-/// The label that hands a Node to the agent.
+/// The label that assigns a Node to the agent.
 pub const SIMULATED: &str = "belay.dev/simulated";
 
-/// The image of a web server that this process plays.
+/// The image of a web server that this process simulates.
 pub const WEB_IMAGE: &str = "belay.dev/web";
 
-/// An image that nothing stands behind, as any other unknown one: its containers run and are Ready, and serve nothing.
+/// An image whose containers run and are Ready but serve nothing. Any unknown image behaves the same way.
 pub const IDLE_IMAGE: &str = "belay.dev/idle";
 
-/// Pod annotation: how long after its start a played container becomes Ready (`250ms`, `3s`, `2m`), or `never`.
+/// Pod annotation for the time a simulated container takes to become Ready (`250ms`, `3s`, `2m`), or `never`.
 pub const READY_AFTER: &str = "test.belay.dev/ready-after";
 
-/// What every pod worker needs.
+/// State shared by all pod workers.
 struct Host {
     client: kube::Client,
     network: Arc<Network>,
@@ -65,7 +65,7 @@ struct Host {
     logs: PathBuf,
     /// Which logs are being written.
     writers: kubelet::Writers,
-    /// What the nodes' own API is served with.
+    /// TLS configuration of the kubelet API.
     tls: Arc<rustls::ServerConfig>,
     /// Registered programs by the last element of the image's name.
     programs: RwLock<BTreeMap<String, Program>>,
@@ -77,7 +77,7 @@ impl Host {
     }
 }
 
-/// The running agent; dropping it stops everything it plays.
+/// A running node agent. Dropping it stops all simulated nodes and pods.
 pub struct NodeAgent {
     host: Arc<Host>,
     state: Arc<Mutex<State>>,
@@ -85,10 +85,10 @@ pub struct NodeAgent {
 }
 
 impl NodeAgent {
-    /// Starts to play the nodes of this control plane.
+    /// Starts simulating the nodes of this control plane.
     ///
     /// # Errors
-    /// When the work folder cannot be written.
+    /// If the work directory is not writable.
     pub async fn start(control_plane: &ControlPlane, network: Arc<Network>) -> anyhow::Result<Self> {
         let folder = control_plane.folder();
         let host = Arc::new(Host {
@@ -104,20 +104,20 @@ impl NodeAgent {
             programs: RwLock::default(),
         });
         for made in [&host.pods, &host.logs] {
-            std::fs::create_dir_all(made).with_context(|| format!("cannot make {}", made.display()))?;
+            std::fs::create_dir_all(made).with_context(|| format!("cannot create {}", made.display()))?;
         }
         let state = Arc::new(Mutex::new(State::new(host.clone())));
         let task = AbortOnDropHandle::new(tokio::spawn(run(host.client.clone(), state.clone())));
         Ok(Self { host, state, _task: task })
     }
 
-    /// From now on, containers whose image is called `image` (its last path element, without tag or digest) run this
-    /// program.
+    /// Registers the program that new containers with this image run. `image` is the last path element of the image
+    /// name, without tag or digest.
     pub fn play(&self, image: &str, program: Program) {
         self.host.programs.write().insert(image.to_owned(), program);
     }
 
-    /// Kills the containers of a pod with SIGKILL, as a crash would; they are restarted as by a kubelet.
+    /// Kills a pod's containers with SIGKILL to simulate a crash. They are restarted as a kubelet would restart them.
     ///
     /// # Errors
     /// When no such pod is running on a simulated node.
@@ -126,8 +126,8 @@ impl NodeAgent {
         Ok(())
     }
 
-    /// Lets a container of a pod, or all of them, end by themselves with this exit code, as a program that has done
-    /// its work. For played containers: those of no registered program.
+    /// Makes one or all of a pod's containers exit with this code, as if they had finished their work. Applies only to
+    /// simulated containers, not to those that run a registered program.
     ///
     /// # Errors
     /// When no such pod is running on a simulated node.
@@ -136,7 +136,7 @@ impl NodeAgent {
         Ok(())
     }
 
-    /// The log files of a pod's programs, which stay when the pod is gone.
+    /// Returns the log files of a pod's programs. The files remain after the pod is deleted.
     pub fn logs(&self, namespace: &str, pod: &str) -> Vec<PathBuf> {
         let prefix = self.host.log_file(namespace, pod, "");
         let prefix = prefix.with_extension("");
@@ -146,7 +146,7 @@ impl NodeAgent {
         files
     }
 
-    /// The log files of all pods' programs so far, by name.
+    /// Returns the log files of all pods so far, sorted by name.
     pub fn log_files(&self) -> Vec<PathBuf> {
         let entries = std::fs::read_dir(&self.host.logs).into_iter().flatten().flatten();
         let mut files: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
@@ -168,14 +168,14 @@ async fn run(client: kube::Client, state: Arc<Mutex<State>>) {
     }
 }
 
-/// What the agent knows and plays.
+/// The nodes and pods that the agent simulates.
 struct State {
     host: Arc<Host>,
     nodes: HashMap<String, node::Worker>,
     pods: HashMap<String, Tracked>,
 }
 
-/// A pod bound to some node; it has a worker while that node is simulated and there.
+/// A pod that is bound to a node. It has a worker while that node exists and is simulated.
 struct Tracked {
     pod: Arc<Pod>,
     node: String,
@@ -207,7 +207,7 @@ impl State {
                         Ok(worker) => {
                             self.nodes.insert(name.clone(), worker);
                         }
-                        Err(error) => tracing::error!(node = name, "cannot play a node: {error:#}"),
+                        Err(error) => tracing::error!(node = name, "cannot simulate the node: {error:#}"),
                     },
                 }
                 self.play_pods_of(&name);
@@ -215,7 +215,7 @@ impl State {
             Change::Gone(Key { name, uid, .. }) => {
                 if self.nodes.get(&name).is_some_and(|worker| worker.uid() == uid) {
                     self.nodes.remove(&name);
-                    // The machine is gone, and what ran on it; the pod garbage collector removes the objects.
+                    // The node's pods stop with the machine. The pod garbage collector deletes their objects.
                     for tracked in self.pods.values_mut().filter(|tracked| tracked.node == name) {
                         tracked.worker = None;
                     }

@@ -1,4 +1,4 @@
-//! Certificates and keys of one throwaway cluster, made in memory and written to its private work folder.
+//! Generates a test cluster's certificates and keys, and writes them to its private work directory.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
@@ -9,12 +9,11 @@ use rcgen::{
     KeyUsagePurpose, SanType,
 };
 
-/// A certificate and its key, as files in PEM.
+/// Paths of a certificate and its key, both in PEM format.
 #[derive(Debug, Clone)]
 pub struct Pair {
-    /// The certificate.
     pub certificate: PathBuf,
-    /// Its private key, PKCS#8.
+    /// The private key, in PKCS#8.
     pub key: PathBuf,
 }
 
@@ -26,17 +25,17 @@ pub struct Pki {
 }
 
 impl Pki {
-    /// Makes the authority and writes it, and the keys of ServiceAccounts, to `folder`.
+    /// Generates the CA and the ServiceAccount signing keys, and writes them to `folder`.
     ///
     /// # Errors
-    /// When the folder cannot be written.
+    /// If the directory is not writable.
     pub fn create(folder: &Path) -> anyhow::Result<Self> {
-        std::fs::create_dir_all(folder).with_context(|| format!("cannot make {}", folder.display()))?;
+        std::fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
         let authority = new_authority("belay-test-cluster")?;
         let pki = Self { folder: folder.to_owned(), authority };
         write(&pki.authority_file(), &pki.authority.pem())?;
-        // Nothing is ever signed by this one. Without it the controller-manager and the scheduler log an error every
-        // few seconds, for ever: they look it up to trust an aggregating front proxy.
+        // This CA signs nothing. The controller-manager and the scheduler look it up to trust an aggregating front
+        // proxy, and log an error every few seconds if it is missing.
         write(&pki.front_proxy_authority_file(), &new_authority("belay-test-front-proxy")?.pem())?;
         let service_accounts = KeyPair::generate()?;
         write(&pki.service_account_key_file(), &service_accounts.serialize_pem())?;
@@ -44,30 +43,31 @@ impl Pki {
         Ok(pki)
     }
 
-    /// The authority's certificate, which signs servers and clients alike.
+    /// Returns the path of the CA certificate, which signs both server and client certificates.
     pub fn authority_file(&self) -> PathBuf {
         self.folder.join("ca.crt")
     }
 
-    /// The authority that the API server is told to trust for front proxies.
+    /// Returns the path of the CA certificate that the API server trusts for front proxies.
     pub fn front_proxy_authority_file(&self) -> PathBuf {
         self.folder.join("front-proxy-ca.crt")
     }
 
-    /// The private key that signs tokens of ServiceAccounts.
+    /// Returns the path of the private key that signs ServiceAccount tokens.
     pub fn service_account_key_file(&self) -> PathBuf {
         self.folder.join("service-accounts.key")
     }
 
-    /// The public key that verifies them: the API server reads none out of a private key in PKCS#8.
+    /// Returns the path of the public key that verifies tokens. The API server cannot derive it from a PKCS#8 private
+    /// key.
     pub fn service_account_public_key_file(&self) -> PathBuf {
         self.folder.join("service-accounts.pub")
     }
 
-    /// A client certificate: `user` becomes the user name, `group` its group.
+    /// Issues a client certificate for a user and an optional group.
     ///
     /// # Errors
-    /// When the folder cannot be written.
+    /// If the directory is not writable.
     pub fn client(&self, file: &str, user: &str, group: Option<&str>) -> anyhow::Result<Pair> {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, user);
@@ -78,10 +78,10 @@ impl Pki {
         self.issue(file, params)
     }
 
-    /// A server certificate for these addresses and names.
+    /// Issues a server certificate for these addresses and names.
     ///
     /// # Errors
-    /// When a name is not a DNS name or the folder cannot be written.
+    /// If a name is not a DNS name or the directory is not writable.
     pub fn server(&self, file: &str, addresses: &[Ipv4Addr], names: &[&str]) -> anyhow::Result<Pair> {
         let names: Vec<String> = names.iter().map(|&name| name.to_owned()).collect();
         let mut params = CertificateParams::new(names)?;

@@ -1,4 +1,4 @@
-//! One GET over a connection of its own: for probes, metrics and the load generator.
+//! A minimal HTTP client that sends one GET per connection. Used for probes, metrics and the load generator.
 
 use std::net::SocketAddr;
 
@@ -8,18 +8,18 @@ use http_body_util::{BodyExt as _, Empty};
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 
-/// Connects, asks and reads the whole answer.
+/// Connects, sends a GET and reads the full response.
 ///
 /// # Errors
-/// When nobody listens, or the connection ends early.
+/// If the connection is refused or closes early.
 pub async fn get(address: SocketAddr, path: &str) -> anyhow::Result<(StatusCode, Bytes)> {
     exchange(TcpStream::connect(address).await?, address, path, &[]).await
 }
 
-/// Asks on a new connection and reads the whole answer.
+/// Sends a GET on a newly opened connection and reads the full response.
 ///
 /// # Errors
-/// When the connection ends early or the answer is no HTTP.
+/// If the connection closes early or the response is not HTTP.
 pub async fn exchange(
     stream: TcpStream,
     address: SocketAddr,
@@ -38,7 +38,7 @@ pub async fn exchange(
         let body = response.into_body().collect().await?;
         anyhow::Ok((status, body.to_bytes()))
     };
-    // The connection ends with the answer: it was asked to close.
+    // `Connection: close` makes the connection finish after the response.
     let (answer, _) = tokio::join!(answer, connection);
     answer
 }

@@ -1,9 +1,9 @@
 //! Child processes that never outlive the process that owns the test cluster, not even when it is killed with SIGKILL.
 //!
-//! Linux can send a child a signal when its parent dies (`PR_SET_PDEATHSIG`), but "parent" means the *thread* that
-//! forked it. A test thread or a runtime worker may end long before the cluster does, so one dedicated OS thread of
-//! the [`Spawner`] forks every child and lives as long as the spawner. The signal is set by `setpriv` of util-linux,
-//! because setting it between fork and exec from Rust would need unsafe code.
+//! Linux can signal a child when its parent dies (`PR_SET_PDEATHSIG`), but "parent" means the *thread* that forked it.
+//! A test thread or runtime worker can exit long before the cluster stops, so the [`Spawner`] forks every child from
+//! one dedicated OS thread. util-linux's `setpriv` sets the signal, because doing so between fork and exec would need
+//! unsafe code.
 
 use std::path::Path;
 use std::process::ExitStatus;
@@ -24,17 +24,17 @@ struct Request {
 
 /// The dedicated thread that forks every child of one cluster.
 ///
-/// Dropping the last one ends the thread, and with it every child that is still there.
+/// Dropping the spawner stops the thread, which kills all remaining children.
 #[derive(Debug)]
 pub struct Spawner {
     requests: std_mpsc::Sender<Request>,
 }
 
 impl Spawner {
-    /// Starts the thread. Children's pipes and exits are driven by `runtime`.
+    /// Starts the thread. `runtime` drives the children's pipes and exits.
     ///
     /// # Errors
-    /// When the system refuses another thread.
+    /// If the thread cannot be created.
     pub fn new(runtime: tokio::runtime::Handle) -> anyhow::Result<Self> {
         let (requests, inbox) = std_mpsc::channel::<Request>();
         std::thread::Builder::new()
@@ -42,7 +42,7 @@ impl Spawner {
             .spawn(move || {
                 let _context = runtime.enter();
                 for mut request in inbox {
-                    // Nobody waits for the answer any more: the child is dropped and killed with it.
+                    // If the caller is no longer waiting, the child is dropped, which kills it.
                     let _ = request.reply.send(request.command.spawn());
                 }
             })
@@ -50,11 +50,11 @@ impl Spawner {
         Ok(Self { requests })
     }
 
-    /// Starts a command made with [`guarded`]; its pipes, if any, are in the returned [`Process`].
+    /// Starts a command built with [`guarded`]. Its pipes, if any, are in the returned [`Process`].
     ///
     /// # Errors
-    /// When `setpriv` is missing or the system refuses another process. A *program* that cannot be executed shows as
-    /// a process that exits with 126 or 127, because `setpriv` has been started by then.
+    /// If `setpriv` is missing or the process cannot be created. If the *wrapped program* cannot be executed, `setpriv`
+    /// has already started, so the process exits with code 126 or 127 instead.
     pub async fn spawn(&self, command: std::process::Command) -> anyhow::Result<Process> {
         let mut command = Command::from(command);
         command.kill_on_drop(true);
@@ -67,7 +67,7 @@ impl Spawner {
     }
 }
 
-/// A running child: killed when dropped, awaitable from any number of places.
+/// A child process that is killed when dropped. Any number of tasks can wait for its exit.
 #[derive(Debug)]
 pub struct Process {
     id: u32,
@@ -101,7 +101,7 @@ impl Process {
                         return;
                     }
                     signal = inbox.recv() => match signal {
-                        // The same task reaps the child, so the id still belongs to it here.
+                        // This task also reaps the child, so its process ID cannot have been reused.
                         Some(signal) => send(&child, signal),
                         None => {
                             let _ = child.start_kill();
@@ -116,29 +116,29 @@ impl Process {
         process
     }
 
-    /// The process id, for messages and for looking into `/proc`.
+    /// Returns the process ID.
     pub fn id(&self) -> u32 {
         self.id
     }
 
-    /// Sends a signal; nothing happens when the process is gone already.
+    /// Sends a signal. Does nothing if the process has already exited.
     pub fn signal(&self, signal: Signal) {
         let _ = self.signals.send(signal);
     }
 
-    /// How the process ended, or `None` while it runs.
+    /// Returns the exit status, or `None` while the process is running.
     pub fn status(&self) -> Option<ExitStatus> {
         *self.exit.borrow()
     }
 
-    /// Waits until the process has ended. `None` when its status could not be read.
+    /// Waits for the process to exit. Returns `None` if its status could not be read.
     pub async fn exited(&self) -> Option<ExitStatus> {
         let mut exit = self.exit.clone();
         let status = exit.wait_for(Option::is_some).await;
         status.ok().and_then(|status| *status)
     }
 
-    /// SIGTERM, then SIGKILL once `grace` has passed; returns when the process is gone.
+    /// Sends SIGTERM, then SIGKILL after `grace`, and waits for the process to exit.
     pub async fn terminate(&self, grace: Duration) -> Option<ExitStatus> {
         self.signal(Signal::TERM);
         if let Ok(status) = tokio::time::timeout(grace, self.exited()).await {
@@ -156,7 +156,7 @@ fn send(child: &Child, signal: Signal) {
     }
 }
 
-/// `exit code 1` or `signal 9`, for messages.
+/// Formats an exit status, such as `exit code 1` or `signal 9`.
 pub fn describe(status: Option<ExitStatus>) -> String {
     use std::os::unix::process::ExitStatusExt as _;
     match status {
@@ -169,7 +169,7 @@ pub fn describe(status: Option<ExitStatus>) -> String {
     }
 }
 
-/// The last `lines` lines of a log file, indented, or why there are none.
+/// Returns the last `lines` lines of a log file, indented, or the reason why it cannot be read.
 pub fn tail(log: &Path, lines: usize) -> String {
     let text = match std::fs::read(log) {
         Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),

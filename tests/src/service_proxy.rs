@@ -1,9 +1,9 @@
-//! Plays kube-proxy for the API server: what it dials at a Service or a pod reaches what the pod really listens on.
+//! Simulates kube-proxy for the API server, by routing its connections to Services and pods to their real sockets.
 //!
-//! kube-apiserver can be told to dial the pods' network through an HTTP CONNECT proxy (`--egress-selector-config-file`,
-//! made for clusters whose control plane lives in another network). This is that proxy, on a Unix socket in the work
-//! folder. It knows Services and EndpointSlices from watches of its own, so webhooks are registered by Service as on
-//! any cluster, and a replica that is not ready gets no calls.
+//! kube-apiserver can reach the pod network through an HTTP CONNECT proxy (`--egress-selector-config-file`, intended
+//! for control planes in a separate network). This module is that proxy, on a Unix socket in the work directory. It
+//! watches Services and EndpointSlices, so webhooks are registered by Service as on any cluster, and a replica that is
+//! not ready receives no calls.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -29,13 +29,13 @@ use crate::endpoints::{self, Endpoint};
 use crate::network::Network;
 use crate::watching::{Change, changes};
 
-/// The label by which an EndpointSlice belongs to a Service.
+/// The label that links an EndpointSlice to its Service.
 pub const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
-/// The longest request that is read: the API server's is two lines.
+/// Maximum request size in bytes. The API server's request is two lines long.
 const LONGEST_REQUEST: usize = 4096;
 
-/// How long a connection to a pod of this machine may take; longer means that its queue is full.
+/// Connection timeout. A local connection is this slow only if the pod's accept queue is full.
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 
 /// The running proxy; dropping it closes the socket and all connections.
@@ -46,10 +46,10 @@ pub struct ServiceProxy {
 }
 
 impl ServiceProxy {
-    /// Starts to listen on `socket`.
+    /// Starts listening on `socket`.
     ///
     /// # Errors
-    /// When the socket cannot be made.
+    /// If the socket cannot be created.
     pub fn start(client: kube::Client, network: Arc<Network>, socket: &Path) -> anyhow::Result<Self> {
         let listener = UnixListener::bind(socket).with_context(|| format!("cannot listen on {}", socket.display()))?;
         let routes = Arc::new(Routes::new(network));
@@ -62,14 +62,14 @@ impl ServiceProxy {
         })
     }
 
-    /// How many connections the API server has asked for to a Service so far.
+    /// Returns how many connections the API server has requested to a Service so far.
     pub fn connections_to(&self, namespace: &str, service: &str) -> u64 {
         let name = (namespace.to_owned(), service.to_owned());
         self.routes.opened.lock().get(&name).copied().unwrap_or_default()
     }
 }
 
-/// Where connections go.
+/// The proxy's routing state.
 #[derive(Debug)]
 struct Routes {
     network: Arc<Network>,
@@ -86,7 +86,7 @@ struct Tables {
     slices: HashMap<(String, String), EndpointSlice>,
 }
 
-/// Why a connection has nowhere to go; `Display` is what the API server puts into its error.
+/// The reason a connection cannot be routed. The API server includes the `Display` text in its error.
 #[derive(Debug)]
 enum Unroutable {
     NotAnAddress(String),
@@ -96,7 +96,7 @@ enum Unroutable {
 impl fmt::Display for Unroutable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NotAnAddress(target) => write!(f, "{target} is no IPv4 address with a port"),
+            Self::NotAnAddress(target) => write!(f, "{target} is not an IPv4 address with a port"),
             Self::NoEndpoints(service) => write!(f, "no ready endpoints of Service {service}"),
         }
     }
@@ -107,7 +107,8 @@ impl Routes {
         Self { network, tables: Mutex::default(), turn: AtomicUsize::new(0), opened: Mutex::default() }
     }
 
-    /// Where a connection to `target` goes: to a pod of the Service with that address, or to that address itself.
+    /// Routes `target` to a pod of the Service with that address or, if there is no such Service, to the address
+    /// itself.
     fn route(&self, target: &str) -> Result<SocketAddr, Unroutable> {
         let target: SocketAddrV4 = target.parse().map_err(|_| Unroutable::NotAnAddress(target.to_owned()))?;
         let tables = self.tables.lock();
@@ -196,7 +197,7 @@ async fn tunnel(mut client: UnixStream, routes: &Routes) -> anyhow::Result<()> {
         Ok(address) => match tokio::time::timeout(CONNECT_WITHIN, TcpStream::connect(address)).await {
             Ok(Ok(stream)) => Ok(stream),
             Ok(Err(error)) => Err(format!("{target} at {address}: {error}")),
-            Err(_) => Err(format!("{target} at {address}: no answer within {CONNECT_WITHIN:?}")),
+            Err(_) => Err(format!("{target} at {address}: no response within {CONNECT_WITHIN:?}")),
         },
         Err(unroutable) => Err(unroutable.to_string()),
     };
@@ -213,7 +214,7 @@ async fn tunnel(mut client: UnixStream, routes: &Routes) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Reads `CONNECT host:port HTTP/1.1` and the headers after it, and nothing beyond: the client waits for the answer.
+/// Reads `CONNECT host:port HTTP/1.1` and its headers. No data follows, because the client waits for the response.
 async fn read_target(client: &mut UnixStream) -> anyhow::Result<String> {
     let mut request = Vec::new();
     while !request.ends_with(b"\r\n\r\n") {

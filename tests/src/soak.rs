@@ -1,16 +1,17 @@
-//! `cargo xtask soak`: drains for as long as one likes while parts of Belay and of the control plane are killed, and a
-//! count of everything that must not happen.
+//! `cargo xtask soak`: runs any number of drains while killing parts of Belay and the control plane, and counts
+//! invariant violations.
 //!
-//! Several namespaces at a time are drained node by node with kubectl, each with a Deployment of one replica that is
-//! restarted, one of two or three that is scaled, busy pods, and sometimes one whose replacement comes too late for its
-//! deadline; requests go to the first two all the while. What happens follows from a seed ([`plan`]); what came of it is
-//! read from the API server's audit log and from watches ([`judge`]), not from what Belay says of itself.
+//! kubectl drains several namespaces concurrently, node by node. Each namespace has a one-replica Deployment with a
+//! Restart handover, a Deployment of two or three replicas with a Scale handover, and busy pods. Some also have a
+//! Deployment whose replacement pod misses the deadline. The first two receive requests throughout. A seed determines
+//! the schedule ([`plan`]). Results come from the audit log and from watches ([`judge`]), not from Belay's own reports.
 //!
-//! Unless [`Entries`] says otherwise the webhook runs with `failurePolicy: Fail`. With the chart's `Ignore` an eviction that meets a killed
-//! replica passes, as it must, and what it costs would have to be told from Belay's own faults. With `Fail` it is
-//! refused by an error and the drain begins again, so every pod that goes was let go by Belay, nothing has to be
-//! excused, and all counts must be 0. The one loss that is told apart is Kubernetes' own, by evidence: a pod was asked
-//! to go, and the control plane died, or was not back, before it had taken the pod out of its Service ([`judge::is_of_endpoints`]).
+//! Unless [`WebhookEntries`] specifies otherwise, the webhook uses `failurePolicy: Fail`. With the chart's `Ignore`, an
+//! eviction that reaches a killed replica fails open, and the resulting damage would have to be separated from Belay's
+//! bugs. With `Fail`, the eviction returns an error and the drain restarts. Belay has then allowed every eviction, so
+//! all violation counts must be 0. One kind of failed request is attributed to Kubernetes, based on evidence: the pod
+//! was terminating, and the control plane was down before it could remove the pod from its Service
+//! ([`judge::is_endpoint_lag`]).
 
 mod chaos;
 mod drain;
@@ -38,34 +39,33 @@ use scene::Scene;
 
 pub use tally::Tally;
 
-/// How often a line says how far it is.
+/// Interval between progress lines.
 const TOLD_EVERY: Duration = Duration::from_secs(30);
 
-/// For Belay to be whole after its installation.
+/// Timeout for Belay to become fully available after installation.
 const WHOLE_WITHIN: Duration = Duration::from_mins(2);
 
-/// What is asked for.
+/// The parameters of a soak run.
 #[derive(Debug, Clone)]
 pub struct Soak {
-    /// How many drains.
+    /// Number of drains.
     pub drains: usize,
-    /// What the plan is made from.
+    /// The seed from which the plan is generated.
     pub seed: u64,
-    /// How many namespaces at a time.
+    /// Number of namespaces that are drained concurrently.
     pub parallel: usize,
-    /// How the API server asks.
     pub entries: Entries,
 }
 
-/// How the API server asks about evictions. Under `Ignore` the only fault is the death of one webhook replica, and
-/// evictions are asked for all the while to count those that pass unasked.
+/// The configuration of the eviction webhook's entries. With `Ignore`, the only injected fault kills one webhook
+/// replica, and probe evictions are sent throughout to count how many fail open.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Entries {
-    /// By one entry with `failurePolicy: Fail`.
+    /// One entry with `failurePolicy: Fail`.
     Fail,
-    /// By one with `Ignore`.
+    /// One entry with `failurePolicy: Ignore`.
     Ignore,
-    /// By that and the two standby entries, as the chart has it.
+    /// The `Ignore` entry and two standby entries, which is the chart's default.
     Standby,
 }
 
@@ -75,15 +75,15 @@ impl Entries {
     }
 }
 
-/// The pod that there is not, whose eviction is asked for under `Ignore`, and how often.
+/// The nonexistent pod that probe evictions target under `Ignore`, and the interval between probes.
 const PROBE: &str = "soak-probe";
 const PROBE_EVERY: Duration = Duration::from_millis(50);
 
-/// Runs it. `tell` gets each line for a person; once `stop` is there, what is under way is ended and no more is begun.
-/// Blocks.
+/// Runs the soak test and blocks until it ends. `tell` receives each line of output. When `stop` completes, running
+/// drains are finished and no new ones start.
 ///
 /// # Errors
-/// When the cluster cannot be started or does not go on working. What Belay does wrong is no error but is counted.
+/// If the cluster cannot be started or stops working. Belay's invariant violations are counted, not returned as errors.
 pub fn run(soak: &Soak, tell: &dyn Fn(&str), stop: impl Future<Output = ()>) -> anyhow::Result<Tally> {
     let cluster = Cluster::start(Options::default())?;
     cluster.block_on(async {
@@ -94,7 +94,7 @@ pub fn run(soak: &Soak, tell: &dyn Fn(&str), stop: impl Future<Output = ()>) -> 
     })
 }
 
-/// Leads pass on sooner than by default, in the same proportions, so that more of them do.
+/// Returns the Helm values. Leader election timeouts are scaled down proportionally, to get more leader changes.
 fn values(entries: Entries) -> Value {
     let eviction = match entries {
         Entries::Fail => json!({ "failurePolicy": "Fail" }),
@@ -111,7 +111,7 @@ fn values(entries: Entries) -> Value {
         "idleDebounce": "1s",
     });
     json!({
-        // The history of a victim shows why each of its evictions was answered as it was.
+        // Debug logs let an evicted pod's history show the reason for each eviction response.
         "logLevel": "info,belay::webhook=debug",
         "controller": { "leaderElection": election },
         "admission": { "eviction": eviction },
@@ -120,7 +120,7 @@ fn values(entries: Entries) -> Value {
     })
 }
 
-/// A soak under way.
+/// A soak run in progress.
 struct Run<'a> {
     cluster: &'a Cluster,
     belay: Belay,
@@ -129,7 +129,7 @@ struct Run<'a> {
     chaos: Chaos,
     began: Instant,
     waiting: RefCell<VecDeque<plan::Scene>>,
-    /// No more is begun.
+    /// Whether to stop starting new drains and faults.
     stopped: Cell<bool>,
     tally: RefCell<Tally>,
 }
@@ -165,7 +165,7 @@ impl<'a> Run<'a> {
             stop.await;
             self.tally.borrow_mut().interrupted = true;
             self.stopped.set(true);
-            (self.tell)("ending in order: drains that are under way, then the count");
+            (self.tell)("stopping: waiting for running drains, then reporting the results");
             std::future::pending::<()>().await;
         };
         let done = async {
@@ -184,7 +184,7 @@ impl<'a> Run<'a> {
             self.tally.borrow_mut().probes =
                 Some((probes.len(), judge::failed_open(&probes, self.soak.entries.count()).len()));
         }
-        (self.tell)("all drains are done; Belay is watched at rest");
+        (self.tell)("all drains are done; checking Belay in steady state");
         for finding in rest::writes(self.cluster).await? {
             self.found(&finding);
         }
@@ -201,18 +201,18 @@ impl<'a> Run<'a> {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
             ticks.tick().await;
-            // What came of it is in the audit log.
+            // The result is read from the audit log.
             let _ = pods.evict(PROBE, &kube::api::EvictParams::default()).await;
         }
     }
 
-    /// Sets one scene after the other.
+    /// Sets up and runs scenes one after another.
     async fn lane(&self) -> anyhow::Result<()> {
         while !self.stopped.get() {
             let Some(plan) = self.waiting.borrow_mut().pop_front() else { break };
             let scene = {
                 let _quiet = self.chaos.quiet.read().await;
-                Scene::set(self.cluster, plan).await.context("a scene cannot be set")?
+                Scene::set(self.cluster, plan).await.context("cannot set up a scene")?
             };
             self.play(scene).await?;
         }
@@ -257,14 +257,14 @@ impl<'a> Run<'a> {
                 *tally.outcomes.entry(outcome).or_default() += 1;
             }
         }
-        // The last ones stay, so that there is something to be at rest with.
+        // Keep the last scenes, so that the steady-state check has objects to observe.
         if !self.waiting.borrow().is_empty() {
             scene.ns.clean_up().await;
         }
         Ok(())
     }
 
-    /// One fault after the other, until there are no more drains. One that is under way is mended first.
+    /// Injects faults one after another until the drains end. Always waits for recovery from the current fault.
     async fn faults(&self) {
         let counts = |fault: &plan::Fault| self.soak.entries == Entries::Fail || fault.kind == plan::Kind::Replica;
         for fault in plan::Faults::of_seed(self.soak.seed).filter(counts) {
@@ -276,14 +276,14 @@ impl<'a> Run<'a> {
             if let Err(error) = struck {
                 self.found(&Finding::of(Law::Unended, "belay", format!("{fault:?}: {error:#}")));
                 (self.tell)(&self.cluster.report("belay-system").await);
-                // What is broken now is not what the plan says.
+                // The cluster's state no longer matches the plan.
                 self.stopped.set(true);
             }
         }
     }
 
     fn found(&self, finding: &Finding) {
-        (self.tell)(&format!("BROKEN: {} ({}): {}", finding.law, finding.about, finding.what));
+        (self.tell)(&format!("VIOLATION: {} ({}): {}", finding.law, finding.about, finding.what));
         self.tally.borrow_mut().found(finding);
     }
 

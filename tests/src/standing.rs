@@ -1,7 +1,7 @@
-//! A test cluster that stands until it is told to go: `cargo xtask control-plane up`, `status` and `down`.
+//! A long-running test cluster, managed with `cargo xtask control-plane up`, `status` and `down`.
 //!
-//! It belongs to a process of its own, detached from the terminal, which writes a [`Record`] into the work folder.
-//! Whether it runs is not read from that file but asked of the kernel: the octet's lock is held or it is not.
+//! A detached process owns the cluster and writes a [`Record`] to the work directory. The octet's lock, not that file,
+//! shows whether the cluster is running.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::PathBuf;
@@ -18,55 +18,55 @@ use crate::programs::Programs;
 use crate::world::Cluster;
 use crate::{clock, instance};
 
-/// The record's file in the work folder.
+/// Name of the record's file in the work directory.
 const RECORD: &str = "standing.json";
 
-/// A stop takes well under a second; after this it is a kill.
+/// Timeout after which the process is killed. A normal stop takes well under a second.
 const STOP_WITHIN: Duration = Duration::from_secs(20);
 
 const POLL: Duration = Duration::from_millis(50);
 
-/// What is known of a standing cluster.
+/// The details of a long-running cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Record {
-    /// The instance's octet A, by which it is called.
+    /// The instance's octet A, which identifies the cluster.
     pub octet: u8,
-    /// The process that owns it.
+    /// ID of the process that owns the cluster.
     pub process: u32,
     /// The administrator's kubeconfig.
     pub kubeconfig: PathBuf,
-    /// A kubectl of its version.
+    /// A kubectl that matches the cluster's version.
     pub kubectl: PathBuf,
-    /// Helm.
+    /// The Helm binary.
     pub helm: PathBuf,
-    /// How many simulated nodes it started with.
+    /// Initial number of simulated nodes.
     pub nodes: usize,
-    /// When it was ready.
+    /// When the cluster became ready.
     pub since: jiff::Timestamp,
 }
 
-/// A cluster that runs on this machine now.
+/// A cluster that is running on this machine.
 #[derive(Debug, Clone)]
 pub enum Running {
-    /// One that stands until it is told to go.
+    /// A cluster that runs until it is stopped.
     Standing(Record),
-    /// One of a test run or a demo, which goes with it; its octet.
+    /// The octet of a cluster that belongs to a test run or demo, and stops with it.
     Passing(u8),
 }
 
-/// What the detached process tells the one that started it, as a line of JSON.
+/// The startup result that the detached process sends to its parent as a line of JSON.
 #[derive(Debug, Serialize, Deserialize)]
 enum Outcome {
     Ready(Record),
     Failed(String),
 }
 
-/// Starts a standing cluster: runs this very program with `args`, which has to call [`serve`], detached.
+/// Starts a long-running cluster by running the current executable, detached. `args` must make it call [`serve`].
 ///
 /// # Errors
-/// When programs are missing and cannot be built, or the cluster does not start.
+/// If missing binaries cannot be built, or the cluster does not start.
 pub fn start(args: &[&str]) -> anyhow::Result<Record> {
-    // Here, where a person sees the progress and can interrupt it.
+    // Build in the foreground, where the user can see the progress and interrupt it.
     Programs::ensure()?;
     let program = std::env::current_exe().context("cannot find this program's own path")?;
     let mut server = Command::new(program)
@@ -78,19 +78,19 @@ pub fn start(args: &[&str]) -> anyhow::Result<Record> {
         .context("cannot start the process that owns the cluster")?;
     let output = server.stdout.take().context("no pipe to the process that owns the cluster")?;
     let line = BufReader::new(output).lines().next();
-    let line = line.context("the process that owns the cluster ended without a word")??;
+    let line = line.context("the process that owns the cluster exited without reporting a result")??;
     match serde_json::from_str(&line)? {
         Outcome::Ready(record) => Ok(record),
         Outcome::Failed(why) => bail!("{why}"),
     }
 }
 
-/// Owns a cluster with `nodes` simulated nodes until SIGTERM or SIGINT. Tells on standard output how it went.
+/// Runs a cluster with `nodes` simulated nodes until SIGTERM or SIGINT. Writes the startup result to standard output.
 ///
 /// # Errors
-/// When the cluster does not start, or nobody is there to be told that it has.
+/// If the startup result cannot be written or the signal handlers cannot be installed.
 pub fn serve(nodes: usize) -> anyhow::Result<()> {
-    // Away from the terminal's Ctrl-C and hang-up. It fails only where there is no terminal to leave.
+    // Detach from the terminal's Ctrl-C and hangup. This fails only if there is no terminal to detach from.
     let _ = setsid();
     let started = Cluster::start(Options::default()).and_then(|cluster| {
         let record = cluster.block_on(prepare(&cluster, nodes))?;
@@ -101,7 +101,7 @@ pub fn serve(nodes: usize) -> anyhow::Result<()> {
         Err(error) => (None, Outcome::Failed(format!("{error:#}"))),
     };
     let mut output = std::io::stdout();
-    writeln!(output, "{}", serde_json::to_string(&outcome)?).context("nobody waits for this cluster any more")?;
+    writeln!(output, "{}", serde_json::to_string(&outcome)?).context("cannot report to the parent process")?;
     let Some(cluster) = cluster else { return Ok(()) };
     cluster.block_on(async {
         let mut terminate = signal(SignalKind::terminate())?;
@@ -133,7 +133,7 @@ async fn prepare(cluster: &Cluster, nodes: usize) -> anyhow::Result<Record> {
     Ok(record)
 }
 
-/// All clusters that run on this machine now.
+/// Returns all clusters that are running on this machine.
 pub fn running() -> Vec<Running> {
     let owned = instance::owned_octets().into_iter();
     owned
@@ -149,34 +149,34 @@ fn read_record(octet: u8) -> Option<Record> {
     serde_json::from_str(&text).ok()
 }
 
-/// Whether the API server of a standing cluster says that it is ready.
+/// Checks that a long-running cluster's API server is ready.
 ///
 /// # Errors
-/// When it does not, with its reason.
+/// If it is not ready or does not respond.
 pub async fn check(record: &Record) -> anyhow::Result<()> {
     let client = client_from(&record.kubeconfig).await?;
     let request = http::Request::get("/readyz").body(Vec::new())?;
     let answer = tokio::time::timeout(Duration::from_secs(5), client.request_text(request)).await;
-    answer.context("it does not answer")?.map(drop).context("it is not ready")
+    answer.context("the API server does not respond")?.map(drop).context("the API server is not ready")
 }
 
-/// Tells a standing cluster to go, and returns when nothing of it is left.
+/// Stops a long-running cluster and waits until it is fully removed.
 ///
 /// # Errors
-/// When its process may not be signalled, or stays.
+/// If its process cannot be signaled or does not exit.
 pub fn stop(record: &Record) -> anyhow::Result<()> {
     let id = i32::try_from(record.process).ok().and_then(Pid::from_raw);
-    let id = id.with_context(|| format!("{} is no process id", record.process))?;
+    let id = id.with_context(|| format!("{} is not a valid process ID", record.process))?;
     let Ok(process) = pidfd_open(id, PidfdFlags::empty()) else {
         return wait_until_gone(record);
     };
-    // The handle keeps pointing at one process, so that a reused number is never hit: if the octet is still owned now,
-    // that process is the owner that wrote the record.
+    // A pidfd refers to one process, so a reused process ID is never signaled. If the octet is still owned now, that
+    // process is the one that wrote the record.
     if !instance::owned_octets().contains(&record.octet) {
         return Ok(());
     }
     pidfd_send_signal(&process, Signal::TERM)
-        .with_context(|| format!("cannot tell the process {} to end", record.process))?;
+        .with_context(|| format!("cannot send SIGTERM to process {}", record.process))?;
     if wait_until_gone(record).is_err() {
         pidfd_send_signal(&process, Signal::KILL)
             .with_context(|| format!("cannot kill the process {}", record.process))?;
@@ -190,7 +190,7 @@ fn wait_until_gone(record: &Record) -> anyhow::Result<()> {
     while instance::owned_octets().contains(&record.octet) {
         ensure!(
             began.elapsed() < STOP_WITHIN,
-            "the cluster {} is still there after {} s",
+            "cluster {} is still running after {} s",
             record.octet,
             STOP_WITHIN.as_secs()
         );

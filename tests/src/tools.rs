@@ -1,4 +1,4 @@
-//! kubectl and Helm as child processes: every line with its time, awaitable, killable.
+//! Runs kubectl and Helm as child processes, and records each output line with its time.
 
 use std::fmt;
 use std::path::Path;
@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::process::{self, Process, Signal, Spawner};
 
-/// How long a tool that is expected to end by itself may take before it is called hung.
+/// Timeout after which a tool that should exit is treated as hung.
 const OUTPUT_WITHIN: Duration = Duration::from_mins(5);
 
 type OnLine = Arc<dyn Fn(&Line) + Send + Sync>;
@@ -22,11 +22,11 @@ type OnLine = Arc<dyn Fn(&Line) + Send + Sync>;
 /// One line that a tool wrote.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Line {
-    /// Since the tool was started.
+    /// Time since the tool started.
     pub at: Duration,
-    /// The line without its end.
+    /// The line without its line ending.
     pub text: String,
-    /// Whether it came on standard error.
+    /// Whether the line was written to standard error.
     pub stderr: bool,
 }
 
@@ -41,12 +41,12 @@ pub struct Tool {
 
 impl fmt::Debug for Tool {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Tool").field("said", &self.said).finish_non_exhaustive()
+        f.debug_struct("Tool").field("command_line", &self.said).finish_non_exhaustive()
     }
 }
 
 impl Tool {
-    /// A tool with its arguments.
+    /// Prepares a command with its arguments.
     pub fn new<S: AsRef<str>>(spawner: Arc<Spawner>, program: &Path, args: impl IntoIterator<Item = S>) -> Self {
         let mut command = process::guarded(program);
         let mut said = program.file_name().unwrap_or_default().to_string_lossy().into_owned();
@@ -57,7 +57,7 @@ impl Tool {
         Self { spawner, command, said, stdin: None, on_line: None }
     }
 
-    /// Gives it this text on standard input.
+    /// Sets the text for standard input.
     #[must_use]
     pub fn stdin(mut self, text: &str) -> Self {
         self.stdin = Some(text.to_owned());
@@ -71,17 +71,17 @@ impl Tool {
         self
     }
 
-    /// Hears every line when it is written.
+    /// Sets a callback that receives each line as it is written.
     #[must_use]
     pub fn on_line(mut self, hear: impl Fn(&Line) + Send + Sync + 'static) -> Self {
         self.on_line = Some(Arc::new(hear));
         self
     }
 
-    /// Starts it.
+    /// Starts the tool.
     ///
     /// # Errors
-    /// When the system refuses another process.
+    /// If the process cannot be created.
     pub async fn start(mut self) -> anyhow::Result<Running> {
         let stdin = if self.stdin.is_some() { Stdio::piped() } else { Stdio::null() };
         self.command.stdin(stdin).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -89,7 +89,7 @@ impl Tool {
             self.spawner.spawn(self.command).await.with_context(|| format!("cannot start {}", self.said))?;
         let began = Instant::now();
         if let (Some(mut pipe), Some(text)) = (process.stdin.take(), self.stdin) {
-            // A tool that ends without reading closes the pipe; its exit code tells more than that.
+            // Write errors are ignored. If the tool exits without reading, its exit code is more informative.
             tokio::spawn(async move { pipe.write_all(text.as_bytes()).await });
         }
         let lines =
@@ -111,18 +111,18 @@ impl Tool {
         Ok(Running { said: self.said, process, lines, ended })
     }
 
-    /// Runs it to its end, whatever its exit code.
+    /// Runs the tool to completion, regardless of its exit code.
     ///
     /// # Errors
-    /// When it cannot be started or does not end.
+    /// If it cannot be started or does not exit.
     pub async fn output(self) -> anyhow::Result<Exit> {
         self.start().await?.exit(OUTPUT_WITHIN).await
     }
 
-    /// Runs it to its end; the answer is its standard output.
+    /// Runs the tool to completion and returns its standard output.
     ///
     /// # Errors
-    /// When its exit code is not 0, with what it wrote.
+    /// If the exit code is not 0. The error includes the output.
     pub async fn ok(self) -> anyhow::Result<String> {
         let exit = self.output().await?;
         if !exit.success() {
@@ -161,7 +161,7 @@ async fn read(pipe: impl AsyncRead + Unpin, stderr: bool, lines: Arc<Lines>) {
     }
 }
 
-/// A tool that was started; dropping it kills it.
+/// A running tool. It is killed when dropped.
 pub struct Running {
     said: String,
     process: Arc<Process>,
@@ -171,20 +171,20 @@ pub struct Running {
 
 impl fmt::Debug for Running {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Running").field("said", &self.said).finish_non_exhaustive()
+        f.debug_struct("Running").field("command_line", &self.said).finish_non_exhaustive()
     }
 }
 
 impl Running {
-    /// What it wrote so far.
+    /// Returns the output so far.
     pub fn lines(&self) -> Vec<Line> {
         self.lines.list.lock().clone()
     }
 
-    /// Waits for a line that contains this text; the first one, written before or after this call.
+    /// Waits for the first line that contains this text, including lines written before this call.
     ///
     /// # Errors
-    /// When the tool ends or the time passes without it.
+    /// If the tool exits or the timeout expires first.
     pub async fn line(&self, contains: &str, within: Duration) -> anyhow::Result<Line> {
         let find = || {
             let list = self.lines.list.lock();
@@ -219,31 +219,30 @@ impl Running {
         }
     }
 
-    /// Waits for its end.
+    /// Waits for the tool to exit.
     ///
     /// # Errors
-    /// When it has not ended `within` that time, with what it wrote.
+    /// If it does not exit `within` the timeout. The error includes the output.
     pub async fn exit(&self, within: Duration) -> anyhow::Result<Exit> {
         let mut ended = self.ended.clone();
         let waited = tokio::time::timeout(within, ended.wait_for(Option::is_some)).await;
         let Ok(Ok(ended)) = waited else {
-            bail!("{} has not ended within {within:?}; it wrote:\n{}", self.said, text_of(&self.lines()));
+            bail!("{} did not exit within {within:?}; it wrote:\n{}", self.said, text_of(&self.lines()));
         };
         let (status, took) = ended.unwrap_or_default();
         Ok(Exit { said: self.said.clone(), code: status.and_then(|status| status.code()), took, lines: self.lines() })
     }
 
-    /// Whether it has not ended.
     pub fn is_running(&self) -> bool {
         self.process.status().is_none()
     }
 
-    /// SIGKILL.
+    /// Sends SIGKILL.
     pub fn kill(&self) {
         self.process.signal(Signal::KILL);
     }
 
-    /// SIGINT, what Ctrl-C sends.
+    /// Sends SIGINT, like Ctrl-C.
     pub fn interrupt(&self) {
         self.process.signal(Signal::INT);
     }
@@ -255,31 +254,31 @@ impl Drop for Running {
     }
 }
 
-/// How a tool ended.
+/// The exit code and output of a finished tool.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Exit {
     said: String,
-    /// Its exit code, `None` when a signal ended it.
+    /// The exit code, or `None` if a signal terminated the tool.
     pub code: Option<i32>,
-    /// From its start to its end.
+    /// How long the tool ran.
     pub took: Duration,
-    /// Everything it wrote.
+    /// All output lines.
     pub lines: Vec<Line>,
 }
 
 impl Exit {
-    /// Whether its exit code is 0.
+    /// Returns whether the exit code is 0.
     pub fn success(&self) -> bool {
         self.code == Some(0)
     }
 
-    /// What it wrote on standard output.
+    /// Returns the standard output.
     pub fn stdout(&self) -> String {
         let lines = self.lines.iter().filter(|line| !line.stderr);
         lines.flat_map(|line| [line.text.as_str(), "\n"]).collect()
     }
 
-    /// Everything it wrote, with times.
+    /// Returns all output, with the time of each line.
     pub fn text(&self) -> String {
         text_of(&self.lines)
     }

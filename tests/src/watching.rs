@@ -1,8 +1,8 @@
 //! Watches that survive a restart of the API server.
 //!
-//! kube's `watcher` retries for ever, but it never lists again when the server answers 410 Gone to the *start* of a
-//! watch, and it reports what vanished during an outage only as an absence from the next list. [`changes`] wraps it: a
-//! watch that cannot start is begun anew with a list, and what is absent from a list is told as [`Change::Gone`].
+//! kube's `watcher` retries forever, but does not re-list if the server responds with 410 Gone to the *start* of a
+//! watch. It also reports objects deleted during an outage only by omitting them from the next list. [`changes`] wraps
+//! it: a watch that cannot start triggers a new list, and omitted objects are reported as [`Change::Gone`].
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -15,28 +15,25 @@ use kube::runtime::watcher::{self, Event};
 use kube::{Api, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
 
-/// The first pause after a failure: tests restart the API server and should see it again at once.
+/// Initial backoff. It is short because tests restart the API server and must reconnect quickly.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 
-/// The longest pause: an outage in a test lasts seconds.
+/// Maximum backoff. Outages in tests last only seconds.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
-/// So many failures in a row and the watch starts from a fresh list, whatever the reason of the failures.
+/// Number of consecutive failures, of any kind, after which the watch re-lists.
 const FAILURES_BEFORE_RELIST: u32 = 8;
 
-/// Which object a change is about; the UID tells a recreated one from its namesake.
+/// The identity of an object. The UID distinguishes a recreated object from its predecessor.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Key {
     /// Empty for objects without a namespace.
     pub namespace: String,
-    /// The object's name.
     pub name: String,
-    /// The object's UID.
     pub uid: String,
 }
 
 impl Key {
-    /// The key of an object.
     pub fn of<K: Resource>(object: &K) -> Self {
         Self {
             namespace: object.namespace().unwrap_or_default(),
@@ -46,18 +43,18 @@ impl Key {
     }
 }
 
-/// One step of a watched set of objects.
+/// A change to a watched set of objects.
 #[derive(Debug)]
 pub enum Change<K> {
-    /// The object is there, in this state.
+    /// The object exists in this state.
     Applied(K),
-    /// The object is gone.
+    /// The object was deleted.
     Gone(Key),
-    /// A whole list has been told.
+    /// A complete list has been delivered.
     Synced,
 }
 
-/// All changes to the objects of `api` that match `config`, for ever. Never ends and never fails.
+/// Streams all changes to the objects of `api` that match `config`. The stream never ends or fails.
 pub fn changes<K>(api: Api<K>, config: watcher::Config) -> impl Stream<Item = Change<K>> + Send
 where
     K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
@@ -69,7 +66,7 @@ where
     })
 }
 
-/// The watcher's own events, for those who must tell a list from what happens after it. Never ends and never fails.
+/// Streams raw watcher events, for callers that must distinguish a list from later changes. Never ends or fails.
 pub fn events<K>(api: Api<K>, config: watcher::Config) -> impl Stream<Item = Event<K>> + Send
 where
     K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
@@ -80,7 +77,7 @@ where
     })
 }
 
-/// kube's watcher, begun anew where it would not do so by itself.
+/// kube's watcher, restarted in the cases where it would not re-list.
 struct Source<K: Resource + Clone + DeserializeOwned + Debug + Send + 'static> {
     api: Api<K>,
     config: watcher::Config,
@@ -91,7 +88,7 @@ struct Source<K: Resource + Clone + DeserializeOwned + Debug + Send + 'static> {
 struct Watch<K: Resource + Clone + DeserializeOwned + Debug + Send + 'static> {
     source: Source<K>,
     known: Known,
-    /// Changes to be told before the next event is read, last first.
+    /// Changes to deliver before the next event is read, in reverse order.
     ready: Vec<Change<K>>,
 }
 
@@ -163,10 +160,10 @@ fn pause_after(failures: u32) -> Duration {
     FIRST_PAUSE.saturating_mul(1 << failures.saturating_sub(1).min(10)).min(LONGEST_PAUSE)
 }
 
-/// The objects that have been told, to find out what vanished unseen.
+/// The objects delivered so far, used to detect deletions that the watch missed.
 #[derive(Debug, Default)]
 struct Known {
-    /// Namespace and name to UID, and the number of the list that saw it last.
+    /// By namespace and name: the UID, and the number of the last list that included the object.
     objects: HashMap<(String, String), (String, u64)>,
     list: u64,
 }
@@ -176,7 +173,7 @@ impl Known {
         self.list += 1;
     }
 
-    /// Notes an object; the answer is its namesake that must have been deleted in between.
+    /// Records an object. Returns the previous object with the same name if the UID differs, since it must be deleted.
     fn seen(&mut self, key: Key) -> Option<Key> {
         let list = self.list;
         match self.objects.entry((key.namespace, key.name)) {
@@ -199,7 +196,7 @@ impl Known {
         }
     }
 
-    /// What the list that ends now did not contain.
+    /// Removes and returns the objects that the finished list omitted.
     fn end_list(&mut self) -> Vec<Key> {
         let list = self.list;
         self.objects

@@ -1,8 +1,7 @@
-//! What a test says: a cluster, a namespace of its own, workloads, a drain, a load, and what is awaited.
+//! The API that tests use: clusters, namespaces, workloads, drains, load and waiting.
 //!
-//! A control plane is started once per suite and shared by its tests; each test has a namespace and simulated
-//! nodes of its own. Tests are plain `#[test]` functions, whose body runs on the test's own thread while everything
-//! else runs on the cluster's runtime:
+//! The tests of a suite share one control plane. Each test has its own namespace and simulated nodes. Tests are plain
+//! `#[test]` functions. The body runs on the test's thread, and everything else runs on the cluster's runtime:
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -15,14 +14,14 @@
 //!         let web = ns.web("web").ready_after(Duration::from_secs(1)).create().await?;
 //!         web.available(Duration::from_secs(30)).await?;
 //!         let load = ns.load("web", 20).await?;
-//!         load.ok(10, Duration::from_secs(5)).await?;
+//!         load.wait_for_successes(10, Duration::from_secs(5)).await?;
 //!         anyhow::ensure!(load.stop().await.failed() == 0);
 //!         Ok(())
 //!     });
 //! }
 //! ```
 //!
-//! `#[tokio::test]` does not mix with the cluster's client: its connections would end with the first test's runtime.
+//! Do not use `#[tokio::test]`: the shared client's connections would close with the first test's runtime.
 
 mod belay;
 mod cluster;
@@ -51,19 +50,18 @@ pub use workload::{PodInfo, Web, Workload, merge};
 
 pub use crate::control_plane::{Component, Options};
 
-/// Runs a test in a namespace of its own on the default shared cluster. `name` is the namespace's, with a number
-/// behind it.
+/// Runs a test in a new namespace on the default shared cluster. The namespace is called `name` plus a number.
 ///
 /// # Panics
-/// When the body fails or panics, after a report of what the cluster looked like; or when no cluster can be started.
+/// If no cluster can be started, or if the body fails or panics. A report of the cluster's state is printed first.
 pub fn test(name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>) {
     test_on(&Cluster::shared("default"), name, body);
 }
 
-/// As [`test`], with Belay installed by its chart's own defaults.
+/// Like [`test`], but installs Belay with the chart's default values.
 ///
 /// # Panics
-/// As [`test`], and when Belay cannot be installed.
+/// Like [`test`], and if Belay cannot be installed.
 pub fn test_with_belay(name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>) {
     let cluster = Cluster::shared("default");
     test_on(&cluster, name, async |namespace: &Namespace| {
@@ -72,20 +70,20 @@ pub fn test_with_belay(name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow:
     });
 }
 
-/// As [`test`], on a given cluster.
+/// Like [`test`], but on the given cluster.
 ///
 /// # Panics
-/// As [`test`].
+/// See [`test`].
 pub fn test_on(cluster: &Cluster, name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>) {
     run(cluster, name, body, true);
 }
 
-/// As [`test`], on a cluster of the test's own, which goes as a whole when the test ends: for so many objects that they
-/// would take long to leave one by one.
+/// Like [`test`], but on a dedicated cluster that is discarded afterward. Use it for tests with so many objects that
+/// deleting them individually would be slow.
 ///
 /// # Panics
-/// As [`test`].
-#[expect(clippy::panic, reason = "how a test tells libtest that it failed")]
+/// See [`test`].
+#[expect(clippy::panic, reason = "a panic reports the failure to libtest")]
 pub fn test_alone(name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>) {
     match Cluster::start(Options::default()) {
         Ok(cluster) => run(&cluster, name, body, false),
@@ -93,7 +91,7 @@ pub fn test_alone(name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Resu
     }
 }
 
-#[expect(clippy::panic, reason = "how a test tells libtest that it failed")]
+#[expect(clippy::panic, reason = "a panic reports the failure to libtest")]
 fn run(cluster: &Cluster, name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>, cleans_up: bool) {
     let namespace = match cluster.block_on(cluster.namespace(name)) {
         Ok(namespace) => namespace,

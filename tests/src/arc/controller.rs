@@ -1,7 +1,7 @@
-//! The controller's loop: a pod for every runner, a status that follows it, and the two finalizers.
+//! The simulated controller. It creates a pod per runner, copies its status to the runner, and handles both finalizers.
 //!
-//! What the real one does in the same order (`controllers/actions.github.com/ephemeralrunner_controller.go`), without
-//! its back-off after failures and with shorter waits: it tries again after 30 s where a job is still running.
+//! The steps and their order follow `controllers/actions.github.com/ephemeralrunner_controller.go` in ARC. There is no
+//! backoff after failures, and waits are shorter: the real controller retries after 30 s if a job is still running.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,10 +21,10 @@ use crate::clock;
 use crate::watching::{Change, changes};
 use crate::world::PodInfo;
 
-/// How often what could not be done is tried again.
+/// Interval between retries.
 const RETRY: Duration = Duration::from_millis(250);
 
-/// What the controller knows and may do, in one namespace.
+/// The controller for one namespace.
 pub(super) struct Controller {
     pub(super) runners: Api<DynamicObject>,
     pub(super) pods: Api<Pod>,
@@ -35,11 +35,11 @@ pub(super) struct Controller {
 struct Seen {
     runners: BTreeMap<String, DynamicObject>,
     pods: BTreeMap<String, Pod>,
-    /// Names to be looked at again.
+    /// Names of the runners to reconcile again.
     again: BTreeSet<String>,
 }
 
-/// Whether a runner is as it should be.
+/// The result of reconciling a runner.
 #[derive(Debug, PartialEq, Eq)]
 enum Outcome {
     Settled,
@@ -67,7 +67,7 @@ impl Controller {
                     seen.again.insert(name);
                 }
                 Err(error) => {
-                    tracing::debug!(runner = name, "not reconciled: {error:#}");
+                    tracing::debug!(runner = name, "reconcile failed: {error:#}");
                     seen.again.insert(name);
                 }
             }
@@ -93,19 +93,19 @@ impl Controller {
         Ok(Outcome::Settled)
     }
 
-    /// GitHub is asked first: while the job runs, nothing is touched.
+    /// Deregisters the runner from GitHub, then deletes its pod. Changes nothing while its job is running.
     async fn finalize(&self, runner: &DynamicObject) -> anyhow::Result<Outcome> {
         let name = runner.name_any();
         if has_finalizer(runner, REGISTRATION) {
             if !self.github.deregister(&name) {
-                tracing::debug!(runner = name, "its job is still running");
+                tracing::debug!(runner = name, "the runner's job is still running");
                 return Ok(Outcome::Again);
             }
             self.remove_finalizer(runner, REGISTRATION).await?;
         }
         if has_finalizer(runner, RESOURCES) {
             ignore_gone(self.pods.delete(&name, &DeleteParams::default()).await.map(drop))?;
-            // The object as it is now may have lost the other one just before.
+            // Read the runner again, because the other finalizer may just have been removed.
             let latest = self.runners.get_opt(&name).await?;
             if let Some(latest) = latest.filter(|latest| latest.uid() == runner.uid()) {
                 self.remove_finalizer(&latest, RESOURCES).await?;
@@ -124,7 +124,7 @@ impl Controller {
     async fn create_pod(&self, runner: &DynamicObject) -> anyhow::Result<Outcome> {
         match self.pods.create(&PostParams::default(), &objects::pod_of(runner)?).await {
             Ok(_) => {}
-            // The one before is not gone yet, or the watch is late.
+            // The previous pod still exists, or the watch is behind.
             Err(kube::Error::Api(status)) if status.code == 409 => return Ok(Outcome::Again),
             Err(error) => return Err(error.into()),
         }
@@ -141,7 +141,7 @@ impl Controller {
         Ok(ignore_gone(self.runners.delete(&runner.name_any(), &params).await.map(drop))?)
     }
 
-    /// A runner whose pod failed gets another one, unless it had a job.
+    /// Deletes a failed pod so that it is recreated. Deletes the runner instead if it had a job.
     async fn forget_failed(&self, runner: &DynamicObject, pod: &Pod) -> anyhow::Result<()> {
         if runner.data["status"]["jobId"].is_string() {
             return self.delete_runner(runner).await;
@@ -211,8 +211,8 @@ impl Seen {
     }
 }
 
-/// The controller's writes are told from the listener's by the names of their programs, which are the default names of
-/// field managers.
+/// Returns patch parameters with the controller's field manager. Field managers default to the binary's name, which
+/// distinguishes the controller's writes from the listener's.
 fn as_manager() -> PatchParams {
     PatchParams { field_manager: Some("manager".to_owned()), ..PatchParams::default() }
 }
@@ -221,7 +221,7 @@ fn has_finalizer(runner: &DynamicObject, finalizer: &str) -> bool {
     runner.finalizers().iter().any(|one| one == finalizer)
 }
 
-/// An object that is gone, or another one of its name, needs nothing done to it.
+/// Ignores the errors for an object that was deleted or replaced by another with the same name.
 fn ignore_gone(outcome: kube::Result<()>) -> kube::Result<()> {
     match outcome {
         Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),

@@ -1,7 +1,7 @@
-//! GitHub, as far as runners see it: who is registered, who runs a job, and whether it came to its end.
+//! A simulated GitHub that tracks registered runners, their jobs, and whether each job finished.
 //!
-//! It alone decides whether a runner may go: a runner that runs a job cannot be deregistered, and one that is
-//! deregistered gets no job. The cluster hears of either later, or never.
+//! Only GitHub decides whether a runner can be removed: a runner with a running job cannot be deregistered, and a
+//! deregistered runner gets no job. The cluster learns of either event later, or never.
 
 use std::collections::BTreeMap;
 
@@ -55,7 +55,7 @@ struct State {
 pub(super) struct GitHub(Mutex<State>);
 
 impl GitHub {
-    /// A runner's pod is online and waits for a job.
+    /// Registers a runner whose pod is online and waiting for a job.
     pub(super) fn online(&self, runner: &str, pod: &str) {
         let mut state = self.0.lock();
         let known = state.runners.entry(runner.to_owned());
@@ -66,7 +66,7 @@ impl GitHub {
         }
     }
 
-    /// Gives a job to a runner that waits for one.
+    /// Assigns a job to an idle runner.
     pub(super) fn start_job(&self, runner: &str) -> anyhow::Result<Job> {
         let mut state = self.0.lock();
         let number = state.jobs + 1;
@@ -78,30 +78,30 @@ impl GitHub {
         Ok(job)
     }
 
-    /// The job that a runner runs.
+    /// Returns the runner's running job.
     pub(super) fn job(&self, runner: &str) -> anyhow::Result<Job> {
         match self.0.lock().runners.get(runner) {
             Some(Registered { work: Work::Running(job), .. }) => Ok(job.clone()),
-            other => bail!("{runner} runs no job: {other:?}"),
+            other => bail!("{runner} has no running job: {other:?}"),
         }
     }
 
-    /// The runner tells that its job has come to its end, in the pod with this UID: the one that began it, and which
-    /// nobody has asked to go.
+    /// Finishes the runner's job. `pod` is the UID of the runner's pod, unless that is terminating or deleted. The job
+    /// is lost if this is not the pod that started it.
     pub(super) fn finish_job(&self, runner: &str, pod: Option<&str>) -> anyhow::Result<()> {
         let mut state = self.0.lock();
         let registered = state.runners.get_mut(runner).with_context(|| format!("{runner} is not registered"))?;
-        ensure!(matches!(registered.work, Work::Running(_)), "{runner} runs no job: {:?}", registered.work);
+        ensure!(matches!(registered.work, Work::Running(_)), "{runner} has no running job: {:?}", registered.work);
         if pod == Some(&registered.pod) {
             registered.work = Work::Done;
             return Ok(());
         }
-        let lost = state.runners.remove(runner).context("it was just there")?;
+        let lost = state.runners.remove(runner).context("the runner was looked up above")?;
         state.lose(runner, &lost, "its pod is gone");
         bail!("the job of {runner} is lost: its pod is gone")
     }
 
-    /// Deregisters a runner; false while its job is still running.
+    /// Deregisters a runner. Returns false if its job is still running.
     pub(super) fn deregister(&self, runner: &str) -> bool {
         let mut state = self.0.lock();
         if state.runners.get(runner).is_some_and(|registered| matches!(registered.work, Work::Running(_))) {
@@ -111,23 +111,23 @@ impl GitHub {
         true
     }
 
-    /// A pod was asked to go or is gone: the job that it ran is lost.
+    /// Records that a pod is terminating or deleted. A job that it was running is lost.
     pub(super) fn pod_goes(&self, runner: &str, pod: &str) {
         let mut state = self.0.lock();
         if state.runners.get(runner).is_some_and(|registered| registered.pod == pod) {
             let lost = state.runners.remove(runner);
             if let Some(lost) = lost {
-                state.lose(runner, &lost, "its pod goes");
+                state.lose(runner, &lost, "its pod was deleted");
             }
         }
     }
 
-    /// The jobs that did not come to their end, with why.
+    /// Returns the lost jobs, each with the reason.
     pub(super) fn lost(&self) -> Vec<String> {
         self.0.lock().lost.clone()
     }
 
-    /// The runners that run a job.
+    /// Returns the runners that are running a job.
     pub(super) fn running(&self) -> Vec<String> {
         let state = self.0.lock();
         let running = state.runners.iter().filter(|(_, registered)| matches!(registered.work, Work::Running(_)));

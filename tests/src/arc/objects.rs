@@ -1,4 +1,4 @@
-//! The objects that the Actions Runner Controller makes, with the labels, owners and finalizers that it gives them.
+//! The objects that the Actions Runner Controller creates, with its labels, owners and finalizers.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 use super::Job;
 use crate::world::merge;
 
-/// Held until GitHub has let the runner go.
+/// The finalizer that remains until GitHub has deregistered the runner.
 pub(super) const REGISTRATION: &str = "ephemeralrunner.actions.github.com/runner-registration-finalizer";
 
-/// Held until the runner's pod was asked to go.
+/// The finalizer that remains until the runner's pod is deleted.
 pub(super) const RESOURCES: &str = "ephemeralrunner.actions.github.com/finalizer";
 
 /// The label of runner pods.
@@ -24,27 +24,27 @@ pub const LINKED_LABEL: &str = "runner-pod";
 const GROUP: &str = "actions.github.com";
 const VERSION: &str = "v1alpha1";
 
-/// The kind of a runner.
+/// Returns the EphemeralRunner resource.
 pub fn ephemeral_runners() -> ApiResource {
     ApiResource::from_gvk(&GroupVersionKind::gvk(GROUP, VERSION, "EphemeralRunner"))
 }
 
-/// The kind of a set of runners.
+/// Returns the EphemeralRunnerSet resource.
 pub fn ephemeral_runner_sets() -> ApiResource {
     ApiResource::from_gvk(&GroupVersionKind::gvk(GROUP, VERSION, "EphemeralRunnerSet"))
 }
 
-/// Which generation of the listener reports jobs.
+/// The version of the listener that reports jobs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Listener {
     /// Up to 0.12: without `jobId`.
     Old,
-    /// From 0.13 on.
+    /// 0.13 and later.
     New,
 }
 
 impl Listener {
-    /// What it merges into a runner when its job has started.
+    /// Returns the patch that the listener applies to a runner when its job starts.
     pub(super) fn report(self, job: &Job) -> Value {
         let mut status = json!({
             "jobDisplayName": "build",
@@ -70,7 +70,7 @@ pub struct RunnerSet {
 }
 
 impl RunnerSet {
-    /// `template` is merged into the pods' own: `{ "metadata": …, "spec": … }`.
+    /// Builds a runner set. `template` (`{ "metadata": …, "spec": … }`) is merged into the default pod template.
     pub(super) fn described(namespace: &str, name: &str, pod_spec: &Value, template: &Value) -> Self {
         let mut whole = json!({ "metadata": {}, "spec": pod_spec });
         merge(&mut whole, template);
@@ -127,7 +127,7 @@ impl RunnerSet {
     }
 }
 
-/// The pod of a runner: named as it, with its labels and annotations and the template's over them.
+/// Builds a runner's pod, which has the runner's name, labels and annotations. The template's metadata overrides them.
 pub(super) fn pod_of(runner: &DynamicObject) -> anyhow::Result<Pod> {
     let template = &runner.data["spec"];
     let mut metadata = json!({

@@ -15,7 +15,7 @@ fn reads_the_whole_lines_of_the_wanted_user() {
     let later = writes_since(&folder, end, "").unwrap();
     std::fs::remove_file(&folder).unwrap();
     assert_eq!(of_bob.iter().map(|write| write.user.as_str()).collect::<Vec<_>>(), ["bob"]);
-    assert_eq!(later, (Vec::new(), end), "the line that is not whole is left for the next time");
+    assert_eq!(later, (Vec::new(), end), "the incomplete line is left for the next read");
     let expected = Write {
         at: "2026-01-01T00:00:00.5Z".parse().unwrap(),
         user: "alice".into(),

@@ -28,10 +28,10 @@ fn the_least_is_what_it_passed_through_and_not_what_a_list_passes_through() {
     };
     let comes = Event::Apply(pod("c", true, false));
     for (name, events, least, most) in [
-        ("nothing more", vec![], 2, 2),
-        ("one goes", vec![Event::Apply(pod("a", true, true))], 1, 2),
+        ("no change", vec![], 2, 2),
+        ("one is terminating", vec![Event::Apply(pod("a", true, true))], 1, 2),
         ("one is not ready", vec![Event::Apply(pod("a", false, false))], 1, 2),
-        ("one comes before one goes", vec![comes, Event::Delete(pod("a", true, true))], 2, 3),
+        ("one is added before one is deleted", vec![comes, Event::Delete(pod("a", true, true))], 2, 3),
         ("another list", listed(), 2, 2),
         ("an unfinished list", vec![Event::Init, Event::InitApply(pod("a", true, false))], 2, 2),
     ] {

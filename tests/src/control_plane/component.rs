@@ -1,4 +1,4 @@
-//! One supervised program of the control plane: its log, its end, and whether that end was wanted.
+//! Supervises one control plane process: captures its log and reports an unexpected exit.
 
 use std::fs::OpenOptions;
 use std::path::Path;
@@ -14,10 +14,10 @@ use tokio::sync::Notify;
 use super::flags::Component;
 use crate::process::{self, Process, Signal, Spawner};
 
-/// How many lines of a log a report shows: enough for a Go panic's first goroutine.
+/// Number of log lines in a report, enough for the first goroutine of a Go panic.
 const TAIL: usize = 25;
 
-/// Programs that ended without being told to, so that a test can say so instead of timing out over the consequences.
+/// Components that exited unexpectedly. A test reports these instead of timing out on the consequences.
 #[derive(Debug, Default)]
 pub struct Problems {
     ended: Mutex<Vec<(Component, String)>>,
@@ -25,19 +25,19 @@ pub struct Problems {
 }
 
 impl Problems {
-    /// What happened to this component, if it ended by itself.
+    /// Returns the report for this component, if it exited unexpectedly.
     pub fn of(&self, component: Component) -> Option<String> {
         let ended = self.ended.lock();
         let of_component = ended.iter().rev().find(|(ended, _)| *ended == component);
         of_component.map(|(_, text)| text.clone())
     }
 
-    /// Everything that happened so far.
+    /// Returns all reports so far.
     pub fn all(&self) -> Vec<String> {
         self.ended.lock().iter().map(|(_, text)| text.clone()).collect()
     }
 
-    /// Waits until a program ends by itself; at once when one has.
+    /// Waits for an unexpected exit. Returns immediately if there has already been one.
     pub async fn any(&self) -> String {
         loop {
             let changed = self.changed.notified();
@@ -103,7 +103,7 @@ impl Supervised {
         self.process.status().is_none()
     }
 
-    /// SIGTERM, and SIGKILL after `grace`; at once when it is zero.
+    /// Sends SIGTERM, then SIGKILL after `grace`. Sends only SIGKILL if `grace` is zero.
     pub(super) async fn stop(self, grace: Duration) {
         self.end_is_wanted.store(true, Ordering::SeqCst);
         if grace.is_zero() {
@@ -117,13 +117,13 @@ impl Supervised {
 
 impl Drop for Supervised {
     fn drop(&mut self) {
-        // The watcher task holds the process too, so that it is not killed by losing its last owner.
+        // The watcher task also owns the process, so dropping this handle would not kill it.
         self.end_is_wanted.store(true, Ordering::SeqCst);
         self.process.signal(Signal::KILL);
     }
 }
 
-/// The last lines of a log file.
+/// Returns the last lines of a log file.
 pub(super) fn tail(log: &Path) -> String {
     crate::process::tail(log, TAIL)
 }

@@ -1,4 +1,4 @@
-//! What each program of the control plane is started with, and the files those flags name.
+//! Command-line flags of the control plane components, and the files that the flags refer to.
 
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -14,30 +14,26 @@ use crate::pki::{Pair, Pki};
 use crate::process;
 use crate::programs::Programs;
 
-/// Addresses of Services. Outside every `10.A.0.0/16` that pods of an instance have, whose A ends at 250.
+/// The Service CIDR. It does not overlap any instance's pod CIDR `10.A.0.0/16`, because A is at most 250.
 const SERVICE_ADDRESSES: &str = "10.251.0.0/16";
 
-/// The first address of [`SERVICE_ADDRESSES`], which is always that of the Service `kubernetes`.
+/// The first address of [`SERVICE_CIDR`], which always belongs to the `kubernetes` Service.
 const KUBERNETES_SERVICE: Ipv4Addr = Ipv4Addr::new(10, 251, 0, 1);
 
-/// The longest path that a Unix socket can have on Linux, in bytes, without the closing zero.
+/// Maximum length of a Unix socket path on Linux, in bytes, excluding the terminating NUL.
 const LONGEST_SOCKET_PATH: usize = 107;
 
-/// A program of the control plane.
+/// A control plane component.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Component {
-    /// etcd.
     Etcd,
-    /// kube-apiserver.
     ApiServer,
-    /// kube-controller-manager.
     ControllerManager,
-    /// kube-scheduler.
     Scheduler,
 }
 
 impl Component {
-    /// In the order in which they start.
+    /// All components, in start order.
     pub const ALL: [Self; 4] = [Self::Etcd, Self::ApiServer, Self::ControllerManager, Self::Scheduler];
 }
 
@@ -52,14 +48,14 @@ impl fmt::Display for Component {
     }
 }
 
-/// What differs from one control plane to another.
+/// Per-test settings of a control plane.
 #[derive(Debug, Clone, Default)]
 pub struct Options {
-    /// Feature gates of all programs, such as `EvictionRequestAPI=true`.
+    /// Feature gates for all components, such as `EvictionRequestAPI=true`.
     pub feature_gates: Vec<String>,
-    /// API groups to serve besides the default ones, such as `lifecycle.k8s.io/v1alpha1=true`.
+    /// Additional API groups to serve, such as `lifecycle.k8s.io/v1alpha1=true`.
     pub runtime_config: Vec<String>,
-    /// A Kubernetes minor version to behave as, such as `1.35`.
+    /// A Kubernetes minor version to emulate, such as `1.35`.
     pub emulated_version: Option<String>,
 }
 
@@ -82,7 +78,7 @@ impl Layout {
     /// Chooses ports and writes certificates, kubeconfigs and configuration files.
     pub(super) fn prepare(instance: &Instance, programs: Programs, options: Options) -> anyhow::Result<Self> {
         let folder = instance.folder().to_owned();
-        std::fs::create_dir_all(folder.join("logs")).context("cannot make the folder of logs")?;
+        std::fs::create_dir_all(folder.join("logs")).context("cannot create the log directory")?;
         let server = address(instance.address(3), 6443)?;
         let pki = Pki::create(&folder.join("pki"))?;
         let server_pair = pki.server(
@@ -147,7 +143,7 @@ impl Layout {
         let (client, peer) = (format!("http://{}", self.etcd), format!("http://{}", self.etcd_peer));
         command
             .args(["--name=default", "--log-level=warn"])
-            // The data goes with the work folder: nothing is worth waiting for the disk.
+            // The data is removed with the work directory, so durability is not needed.
             .arg("--unsafe-no-fsync")
             .arg(flag("data-dir", self.folder.join("etcd").display()))
             .arg(flag("listen-client-urls", &client))
@@ -164,8 +160,8 @@ impl Layout {
             .arg(flag("etcd-servers", format!("http://{}", self.etcd)))
             .arg(flag("bind-address", self.server.ip()))
             .arg(flag("secure-port", self.server.port()))
-            // Without it the server looks for the machine's own address and fails where there is none. Nobody uses it:
-            // the Service `kubernetes` gets no endpoints, because pods here are given the server's real address.
+            // Without this flag, the server looks up the machine's address and fails if there is none. The address is
+            // unused: the `kubernetes` Service has no endpoints, because pods are given the server's real address.
             .arg(flag("advertise-address", KUBERNETES_SERVICE))
             .arg("--endpoint-reconciler-type=none")
             .arg(flag("tls-cert-file", self.server_pair.certificate.display()))
@@ -177,18 +173,18 @@ impl Layout {
             .arg(flag("service-account-signing-key-file", self.pki.service_account_key_file().display()))
             .arg(flag("service-cluster-ip-range", SERVICE_ADDRESSES))
             .arg("--authorization-mode=Node,RBAC")
-            // For `kubectl logs`: simulated nodes have no name that anybody resolves.
+            // Needed for `kubectl logs`, because the names of simulated nodes do not resolve.
             .arg("--kubelet-preferred-address-types=InternalIP")
-            // On SIGTERM it ends watches after that; without it, it waits a minute for its watchers to go by themselves.
+            // Closes watches 1 s after SIGTERM. By default, the server waits a minute for watchers to disconnect.
             .arg("--shutdown-watch-termination-grace-period=1s")
             .arg("--allow-privileged=true")
             .arg("--profiling=false")
             .arg(flag("egress-selector-config-file", self.folder.join("egress-selector.yaml").display()))
             .arg(flag("audit-policy-file", self.folder.join("audit-policy.yaml").display()))
             .arg(flag("audit-log-path", self.audit_log().display()))
-            // Written before the answer is sent, so that a test reads what it has just seen happen.
+            // Writes each entry before the response is sent, so that a test can read it immediately.
             .arg("--audit-log-mode=blocking")
-            // Megabytes. It would begin a new file every 100 of them, and a long run be read from its last part alone.
+            // In megabytes. The default rotates the log every 100 MB, and a long test would read only the last file.
             .arg("--audit-log-maxsize=100000");
         if !self.options.runtime_config.is_empty() {
             command.arg(flag("runtime-config", self.options.runtime_config.join(",")));
@@ -205,11 +201,11 @@ impl Layout {
         let kubeconfig = self.kubeconfig(Identity::ControllerManager);
         add_client_flags(&mut command, &kubeconfig, self.controller_manager);
         command
-            // Each controller under its own ServiceAccount, as everywhere: webhooks see who really creates a pod.
+            // Runs each controller under its own ServiceAccount, as in production, so webhooks see who creates a pod.
             .arg("--use-service-account-credentials=true")
             .arg(flag("service-account-private-key-file", self.pki.service_account_key_file().display()))
             .arg(flag("root-ca-file", self.pki.authority_file().display()))
-            // How often it looks at every autoscaler: 15 s by default, for which tests need not wait.
+            // The default of 15 s would slow down the tests.
             .arg("--horizontal-pod-autoscaler-sync-period=1s")
             .args(["--kube-api-qps=200", "--kube-api-burst=400"]);
         self.add_feature_gates(&mut command);
@@ -229,12 +225,12 @@ impl Layout {
         }
     }
 
-    /// Sends what the API server dials in the pods' network (webhooks and APIs behind Services) to our proxy.
+    /// Routes the API server's connections to the pod network (webhooks and APIs behind Services) through our proxy.
     fn write_egress_selector(&self) -> anyhow::Result<()> {
         let socket = self.proxy_socket();
         ensure!(
             socket.as_os_str().len() <= LONGEST_SOCKET_PATH,
-            "{} is too long for a Unix socket: set TMPDIR to a shorter folder",
+            "{} is too long for a Unix socket: set TMPDIR to a shorter path",
             socket.display()
         );
         self.write(
@@ -253,8 +249,8 @@ impl Layout {
         )
     }
 
-    /// Records who wrote what, and nothing else: reads and the leases of nodes would drown it. What was written is
-    /// recorded of objects that say how many replicas there are to be, of which few writes are.
+    /// Writes an audit policy that records only writes, excluding the node agent's: reads and node Leases would flood
+    /// the log. Request bodies are recorded only for resources that specify replica counts, which are rarely written.
     fn write_audit_policy(&self) -> anyhow::Result<()> {
         self.write(
             "audit-policy.yaml",
@@ -290,7 +286,7 @@ fn add_client_flags(command: &mut Command, kubeconfig: &Path, listen: SocketAddr
         .arg(flag("authorization-kubeconfig", kubeconfig.display()))
         .arg(flag("bind-address", listen.ip()))
         .arg(flag("secure-port", listen.port()))
-        // The only one of its kind: an election would only delay its start.
+        // There is only one replica, so an election would only delay its start.
         .args(["--leader-elect=false", "--profiling=false"]);
 }
 
@@ -298,7 +294,7 @@ fn flag(name: &str, value: impl fmt::Display) -> String {
     format!("--{name}={value}")
 }
 
-/// The usual port, or a free one where some program of this machine holds the usual one on every address.
+/// Returns the usual port, or a free port if another process listens on the usual one on all addresses.
 fn address(ip: Ipv4Addr, usual: u16) -> anyhow::Result<SocketAddr> {
     let listener = TcpListener::bind((ip, usual))
         .or_else(|_| TcpListener::bind((ip, 0)))

@@ -1,4 +1,4 @@
-//! Kubeconfig files, and clients made from them.
+//! Kubeconfig files and the clients built from them.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -7,16 +7,16 @@ use anyhow::Context as _;
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use serde_json::{Value, json};
 
-/// Who a kubeconfig file of a test cluster speaks for.
+/// The user that a test cluster's kubeconfig authenticates as.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Identity {
-    /// `belay-admin` of the group `system:masters`: the person at the keyboard.
+    /// `belay-admin` in the group `system:masters`, which represents a human administrator.
     Admin,
-    /// `belay-node-agent` of the group `system:masters`: it plays all kubelets at once.
+    /// `belay-node-agent` in the group `system:masters`, which simulates all kubelets.
     NodeAgent,
-    /// The real user name of the controller-manager, with its real rights.
+    /// The controller-manager, with its real username and permissions.
     ControllerManager,
-    /// The real user name of the scheduler, with its real rights.
+    /// The scheduler, with its real username and permissions.
     Scheduler,
 }
 
@@ -46,10 +46,10 @@ impl Identity {
     }
 }
 
-/// Writes a kubeconfig for one server and one user, whose credentials are the fields of a kubeconfig `user`.
+/// Writes a kubeconfig for one server and one user. `user` contains the fields of a kubeconfig `user` entry.
 ///
 /// # Errors
-/// When the file cannot be written.
+/// If the file cannot be written.
 pub fn write_kubeconfig(
     path: &Path,
     server: SocketAddr,
@@ -57,7 +57,7 @@ pub fn write_kubeconfig(
     namespace: &str,
     user: &Value,
 ) -> anyhow::Result<()> {
-    // YAML contains JSON, and this way nothing has to be quoted by hand.
+    // JSON is valid YAML, and needs no manual quoting.
     let text = serde_json::to_string_pretty(&json!({
         "apiVersion": "v1",
         "kind": "Config",
@@ -75,12 +75,13 @@ pub fn write_kubeconfig(
     std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// A client for a kubeconfig file. It never retries by itself: kube's default would hide refused evictions for minutes.
+/// Builds a client from a kubeconfig file. Retries are disabled: kube's default would hide denied evictions for
+/// minutes.
 ///
 /// # Errors
-/// When the file is no kubeconfig or names files that are not there.
+/// If the file is not a kubeconfig or refers to missing files.
 pub async fn client_from(kubeconfig: &Path) -> anyhow::Result<kube::Client> {
-    // Only the first caller of a process installs it; later ones find the same provider in place.
+    // Fails harmlessly if an earlier call has already installed the provider.
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let kubeconfig_of = || format!("cannot use the kubeconfig {}", kubeconfig.display());
     let parsed = Kubeconfig::read_from(kubeconfig).with_context(kubeconfig_of)?;

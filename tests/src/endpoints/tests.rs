@@ -24,10 +24,10 @@ fn ready_ones_come_first_then_those_that_serve_while_they_terminate() {
     let going = json!({ "ready": false, "serving": true, "terminating": true });
     let dead = json!({ "ready": false, "serving": false, "terminating": true });
     for (why, conditions, expected) in [
-        ("nothing there", vec![], vec![]),
+        ("no endpoints", vec![], vec![]),
         ("only unready ones", vec![unready.clone(), dead.clone()], vec![]),
         ("a ready one", vec![going.clone(), ready.clone(), unready.clone()], vec!["pod-1"]),
-        ("none ready, one going", vec![unready, going, dead], vec!["pod-1"]),
+        ("none ready, one terminating", vec![unready, going, dead], vec!["pod-1"]),
         ("no conditions mean ready", vec![json!({}), ready], vec!["pod-0", "pod-1"]),
     ] {
         let slices = [slice(&conditions)];

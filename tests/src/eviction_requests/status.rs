@@ -1,4 +1,4 @@
-//! An Eviction's status, step by step: who wants it, whose turn it is, how it ended.
+//! Computes an Eviction's next status: its requesters, the active responder and the result.
 
 use std::collections::BTreeMap;
 
@@ -22,13 +22,13 @@ const INTERRUPTED: &str = "Interrupted";
 const CANCELED: &str = "Canceled";
 const COMPLETED: &str = "Completed";
 
-/// After so long without a report the next one is turned to.
+/// Time without a heartbeat after which the next responder is activated.
 const HEARTBEAT_DEADLINE: SignedDuration = SignedDuration::from_mins(20);
 
-/// Heartbeats are not to come more often.
+/// Minimum interval between heartbeats.
 const LEAST_PAUSE: SignedDuration = SignedDuration::from_secs(20);
 
-/// What the controller sees besides the Eviction.
+/// The controller's inputs other than the Eviction.
 pub(super) struct Observed<'a> {
     /// All requests of the namespace.
     pub(super) requests: &'a [EvictionRequest],
@@ -37,17 +37,17 @@ pub(super) struct Observed<'a> {
     pub(super) now: Timestamp,
 }
 
-/// Name and UID of the pod that is to go.
+/// Returns the name and UID of the pod to evict.
 pub(super) fn target(eviction: &Eviction) -> Option<(&str, &str)> {
     eviction.spec.target.pod.as_ref().map(|pod| (pod.name.as_str(), pod.uid.as_str()))
 }
 
-/// It has ended, well or not.
+/// Returns whether the Eviction has succeeded or failed.
 fn is_over(eviction: &Eviction) -> bool {
     is_true(eviction, "Failed") || is_true(eviction, "TargetEvicted")
 }
 
-/// It was cancelled, or nobody could evict the pod.
+/// Returns whether the Eviction was canceled or no responder could evict the pod.
 pub(super) fn has_failed(eviction: &Eviction) -> bool {
     is_true(eviction, "Failed")
 }
@@ -57,13 +57,13 @@ fn is_true(eviction: &Eviction, kind: &str) -> bool {
     conditions.any(|condition| condition.type_ == kind && condition.status == "True")
 }
 
-/// It is the last responder's turn.
+/// Returns whether the last responder is active.
 pub(super) fn is_imperative(eviction: &Eviction) -> bool {
     let targets = eviction.status.iter().flat_map(|status| status.target_responders.iter().flatten());
     targets.into_iter().any(|one| one.name == IMPERATIVE && one.state == ACTIVE)
 }
 
-/// `acme.io/foo: requester`, `responder` or `requester-responder`.
+/// Returns labels such as `acme.io/foo: requester`. The other values are `responder` and `requester-responder`.
 pub(super) fn labels(eviction: &Eviction) -> BTreeMap<String, String> {
     let status = eviction.status.clone().unwrap_or_default();
     let mut labels: BTreeMap<String, String> =
@@ -75,7 +75,7 @@ pub(super) fn labels(eviction: &Eviction) -> BTreeMap<String, String> {
     labels
 }
 
-/// The status that it should have; absent where it has that.
+/// Returns the next status, or `None` if it is unchanged.
 pub(super) fn next(eviction: &Eviction, observed: &Observed<'_>) -> Option<EvictionStatus> {
     if is_over(eviction) {
         return None;
@@ -104,7 +104,7 @@ pub(super) fn next(eviction: &Eviction, observed: &Observed<'_>) -> Option<Evict
     (status != before).then_some(status)
 }
 
-/// Those that asked; who does not any more is kept as such.
+/// Returns the requesters. A requester without an active request remains in the list as `Withdrawn`.
 fn requesters(eviction: &Eviction, requests: &[EvictionRequest]) -> Vec<Requester> {
     let known = eviction.status.iter().flat_map(|status| status.requesters.iter().flatten());
     let mut all: BTreeMap<&str, &str> = known.map(|requester| (requester.name.as_str(), WITHDRAWN)).collect();
@@ -114,7 +114,7 @@ fn requesters(eviction: &Eviction, requests: &[EvictionRequest]) -> Vec<Requeste
     };
     for request in requests.iter().filter(of_pod) {
         let intent = all.entry(&request.spec.requester).or_insert(WITHDRAWN);
-        // One of several requests of theirs is enough.
+        // One active request is enough if the requester has several.
         if request.spec.intent == EVICTION {
             *intent = EVICTION;
         }
@@ -134,7 +134,7 @@ fn name_responders(status: &mut EvictionStatus, pod: Option<&Pod>) {
     status.target_responders = Some(targets);
 }
 
-/// Among the same priority: domains by their labels, the top one first, and then the key.
+/// Returns the sort key for responders of equal priority: the domain's labels from the top level down, then the key.
 fn order(name: &str) -> (Vec<String>, String) {
     let (domain, key) = name.split_once('/').unwrap_or((name, ""));
     (domain.split('.').rev().map(str::to_owned).collect(), key.to_owned())
@@ -144,7 +144,7 @@ fn report_of<'a>(status: &'a mut EvictionStatus, name: &str) -> Option<&'a mut R
     status.responders.as_mut()?.iter_mut().find(|one| one.name == name)
 }
 
-/// Gives the turn to the next one, where the one whose turn it is has completed or not reported in time.
+/// Activates the next responder if the active one has completed or missed its heartbeat deadline.
 fn advance(status: &mut EvictionStatus, now: Timestamp) {
     await_end(status, now);
     let targets = status.target_responders.clone().unwrap_or_default();
@@ -185,14 +185,14 @@ fn finish_active(status: &mut EvictionStatus, state: &str) {
     }
 }
 
-/// The pod is gone. Whose turn it was has completed if it said so, which the last responder does now; for any other it
-/// was over before its last report, which the fields' documentation has only one word for.
+/// Records that the pod is gone. The active responder is `Completed` if it reported completion, which the last
+/// responder does here. Any other is `Interrupted`, the only documented state for ending before the final report.
 fn evicted(status: &mut EvictionStatus, reason: &str, now: Timestamp) {
     let active = status.target_responders.iter().flatten().find(|one| one.state == ACTIVE).map(|one| one.name.clone());
     if let Some(name) = active {
         let report = report_of(status, &name).cloned().unwrap_or_default();
         if name == IMPERATIVE && report.completion_time.is_none() {
-            // In a write of its own: only an active responder's report may be changed.
+            // This needs a separate write, because only an active responder's status can be changed.
             if let Some(report) = report_of(status, &name) {
                 report.completion_time = Some(Time(now));
             }
@@ -223,7 +223,7 @@ fn conclude(status: &mut EvictionStatus, failed: (&str, &str), evicted: (&str, &
     status.conditions = Some(vec![condition("Failed", failed), condition("TargetEvicted", evicted)]);
 }
 
-/// The status after the last responder was refused; absent where it has reported a moment ago.
+/// Returns the status after the last responder's eviction was denied, or `None` if its last heartbeat is too recent.
 pub(super) fn refused(eviction: &Eviction, message: &str, now: Timestamp) -> Option<EvictionStatus> {
     let mut status = eviction.status.clone()?;
     let report = report_of(&mut status, IMPERATIVE)?;

@@ -1,21 +1,21 @@
-//! What Karpenter says that it disrupts, and why, in its own log.
+//! Parses Karpenter's disruption decisions from its log.
 
 use std::path::Path;
 
 use anyhow::Context as _;
 use serde::Deserialize;
 
-/// The message of the one line that it writes for each.
+/// The log message that Karpenter writes once per decision.
 const MESSAGE: &str = "disrupting node(s)";
 
-/// Nodes that Karpenter decided to take.
+/// Karpenter's decision to remove a set of nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Decision {
-    /// Its reason, such as `Empty` or `Underutilized`.
+    /// The reason, such as `Empty` or `Underutilized`.
     pub reason: String,
-    /// How many pods it saw on them that would have to start elsewhere.
+    /// Number of pods that Karpenter expected to reschedule.
     pub pods: usize,
-    /// How many nodes come in their place.
+    /// Number of replacement nodes.
     pub replacements: usize,
     /// The nodes' names.
     pub nodes: Vec<String>,
@@ -49,11 +49,11 @@ struct Named {
 
 pub(super) fn read(log: &Path) -> anyhow::Result<Vec<Decision>> {
     let text = std::fs::read_to_string(log).with_context(|| format!("cannot read {}", log.display()))?;
-    // Whole lines only; those that are no JSON come from Go itself.
+    // Read complete lines only. Lines that are not JSON come from the Go runtime.
     let whole = text.rfind('\n').map_or("", |end| &text[..end]);
     let decisions =
         whole.lines().filter(|line| serde_json::from_str::<Line>(line).is_ok_and(|line| line.message == MESSAGE));
-    decisions.map(|line| parse(line).with_context(|| format!("no decision: {line}"))).collect()
+    decisions.map(|line| parse(line).with_context(|| format!("invalid decision: {line}"))).collect()
 }
 
 fn parse(line: &str) -> anyhow::Result<Decision> {

@@ -1,4 +1,4 @@
-//! The objects that tell Karpenter which nodes to make.
+//! The NodePool and node class that configure which nodes Karpenter creates.
 
 use std::fmt;
 use std::time::Duration;
@@ -16,13 +16,13 @@ use crate::world::Namespace;
 /// `"true"` on a pod or a node keeps Karpenter from disrupting that node.
 pub const ANNOTATION_DO_NOT_DISRUPT: &str = "karpenter.sh/do-not-disrupt";
 
-/// Which pool a node is of.
+/// The label that contains a node's NodePool.
 pub(super) const POOL_LABEL: &str = "karpenter.sh/nodepool";
 
-/// The one class of nodes, which says nothing of them.
+/// Name of the only node class, which has no settings.
 const NODE_CLASS: &str = "default";
 
-/// One type for all nodes of a pool, so that no other is cheaper: 4 CPUs, of which kwok keeps 100m back.
+/// The only instance type in a pool, so that no cheaper replacement exists. It has 4 CPUs, of which kwok reserves 100m.
 const INSTANCE_TYPE: &str = "c-4x-amd64-linux";
 
 pub(super) fn node_class() -> Value {
@@ -37,12 +37,12 @@ fn node_pools() -> ApiResource {
     ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk("karpenter.sh", "v1", "NodePool"), "nodepools")
 }
 
-/// Karpenter's records of its nodes, cluster-scoped.
+/// Returns the NodeClaim resource, which is cluster-scoped.
 pub fn node_claims() -> ApiResource {
     ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk("karpenter.sh", "v1", "NodeClaim"), "nodeclaims")
 }
 
-/// What Karpenter may take nodes for.
+/// A NodePool's consolidation policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Consolidation {
     /// Nodes without pods.
@@ -60,17 +60,17 @@ impl fmt::Display for Consolidation {
     }
 }
 
-/// A NodePool whose nodes are for one test's pods: they carry its label and its taint.
+/// A NodePool reserved for one test's pods. Its nodes have the test's label and taint.
 pub struct Pool<'a> {
     ns: &'a Namespace,
 }
 
 impl<'a> Pool<'a> {
-    /// Creates the NodePool, called as the namespace. Its nodes may go `after` that long without a change of their pods,
-    /// all of them at once.
+    /// Creates a NodePool with the namespace's name, `after` as its `consolidateAfter`, and a disruption budget of
+    /// 100%.
     ///
     /// # Errors
-    /// When the API server refuses it.
+    /// If the API server rejects it.
     pub async fn create(ns: &'a Namespace, policy: Consolidation, after: Duration) -> anyhow::Result<Self> {
         let mut pinned = PodSpec::default();
         ns.pin(&mut pinned);
@@ -108,10 +108,10 @@ impl<'a> Pool<'a> {
         Ok(Self { ns })
     }
 
-    /// Changes what its nodes may be taken for.
+    /// Changes the consolidation policy and `consolidateAfter`.
     ///
     /// # Errors
-    /// When the API server refuses it.
+    /// If the API server rejects the patch.
     pub async fn consolidate(&self, policy: Consolidation, after: Duration) -> anyhow::Result<()> {
         self.disrupt(&disruption(policy, after)).await
     }
@@ -123,23 +123,24 @@ impl<'a> Pool<'a> {
         patched.with_context(|| format!("cannot change the NodePool {}", self.ns.name())).map(drop)
     }
 
-    /// Lets none of its nodes go until the day after tomorrow, and then all of them, however lately their pods changed.
+    /// Adds a disruption budget of zero nodes that lasts until the day after tomorrow, and sets `consolidateAfter` to
+    /// zero.
     ///
     /// # Errors
-    /// When the API server refuses it.
+    /// If the API server rejects the patch.
     pub async fn close_for_now(&self) -> anyhow::Result<()> {
         let mut disruption = disruption(Consolidation::WhenEmptyOrUnderutilized, Duration::ZERO);
         let today = clock::now().strftime("0 0 %-d %-m *").to_string();
-        // Two days, in case the first one ends meanwhile.
+        // Two days, in case the test runs past midnight.
         let closed = json!({ "nodes": "0", "schedule": today, "duration": "48h" });
         disruption["budgets"].as_array_mut().into_iter().for_each(|budgets| budgets.push(closed.clone()));
         self.disrupt(&disruption).await
     }
 
-    /// Its nodes, by name.
+    /// Returns the pool's nodes, sorted by name.
     ///
     /// # Errors
-    /// When the API server does not answer.
+    /// If the request fails.
     pub async fn nodes(&self) -> anyhow::Result<Vec<Node>> {
         let of_pool = ListParams::default().labels(&format!("{POOL_LABEL}={}", self.ns.name()));
         let mut nodes = Api::<Node>::all(self.ns.client()).list(&of_pool).await?.items;
@@ -147,10 +148,10 @@ impl<'a> Pool<'a> {
         Ok(nodes)
     }
 
-    /// Waits until it has so many nodes, all of them initialized; answers their names.
+    /// Waits until the pool has exactly `count` nodes and all are initialized. Returns their names.
     ///
     /// # Errors
-    /// When it has not `within` that time, with what is missing.
+    /// If that does not happen `within` the timeout.
     pub async fn initialized(&self, count: usize, within: Duration) -> anyhow::Result<Vec<String>> {
         let claims: Api<DynamicObject> = Api::all_with(self.ns.client(), &node_claims());
         let of_pool = ListParams::default().labels(&format!("{POOL_LABEL}={}", self.ns.name()));
@@ -162,7 +163,7 @@ impl<'a> Pool<'a> {
                 let names: Vec<String> = self.nodes().await?.iter().map(kube::ResourceExt::name_any).collect();
                 ensure!(
                     names.len() == count && claims.len() == count,
-                    "{} nodes, {} claims",
+                    "{} nodes, {} NodeClaims",
                     names.len(),
                     claims.len()
                 );
@@ -180,7 +181,7 @@ fn disruption(policy: Consolidation, after: Duration) -> Value {
     })
 }
 
-/// Why a claim is not initialized, in Karpenter's words.
+/// Returns Karpenter's reason why a NodeClaim is not initialized.
 fn not_initialized(claim: &DynamicObject) -> Option<String> {
     let conditions = claim.data["status"]["conditions"].as_array();
     let initialized = conditions.into_iter().flatten().find(|condition| condition["type"] == "Initialized");

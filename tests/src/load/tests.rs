@@ -12,7 +12,7 @@ fn the_longest_gap_lies_between_good_answers_or_after_the_last() {
     assert_eq!(count.until(at(2100)).longest_gap, Duration::from_millis(800));
     assert_eq!(count.until(at(5000)).longest_gap, Duration::from_secs(3));
     count.ok(at(1950));
-    assert_eq!(count.until(at(2100)).longest_gap, Duration::from_millis(800), "answers may come out of order");
+    assert_eq!(count.until(at(2100)).longest_gap, Duration::from_millis(800), "responses may arrive out of order");
 }
 
 #[test]

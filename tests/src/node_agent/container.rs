@@ -1,4 +1,4 @@
-//! One container's life: runs, restarts, and the orders that end it.
+//! The lifecycle of one container: running, restarting and stopping.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -19,29 +19,28 @@ use super::status::{Ended, Phase, Run};
 use super::{Host, READY_AFTER, WEB_IMAGE, program, web};
 use crate::clock;
 
-/// The pause before a container's second restart; it doubles from then on. A kubelet starts with 10 s, which no test
-/// would want to wait for.
+/// Delay before a container's second restart, which then doubles. A kubelet starts at 10 s, which is too slow for
+/// tests.
 const FIRST_RESTART_PAUSE: Duration = Duration::from_secs(1);
 
-/// The longest pause between restarts; a kubelet's is 5 min.
+/// Maximum delay between restarts. A kubelet's is 5 minutes.
 const LONGEST_RESTART_PAUSE: Duration = Duration::from_secs(10);
 
-/// What a kubelet grants between SIGTERM and SIGKILL when preStop has used up the grace period.
+/// The time a kubelet allows between SIGTERM and SIGKILL if preStop has used up the grace period.
 const LEAST_GRACE: Duration = Duration::from_secs(2);
 
-/// What a pod's task tells its containers.
+/// The channels through which a pod's task controls its containers.
 #[derive(Debug, Clone)]
 pub(super) struct Orders {
-    /// Set once the pod has to go: when the grace period ends.
+    /// The end of the grace period, set once the pod is terminating.
     pub(super) stop: watch::Receiver<Option<Instant>>,
-    /// SIGKILL for what runs now.
+    /// Sends SIGKILL to the running containers.
     pub(super) crash: Arc<Notify>,
-    /// Ends of their own accord.
+    /// Requests for containers to exit as if they had finished.
     pub(super) exits: Arc<Exits>,
 }
 
-/// Exit codes with which containers are to end, as a program does that has done its work. Each is used once: what is
-/// restarted after it runs on.
+/// Requested exit codes, by container name. Each is used once, so a restarted container keeps running.
 #[derive(Debug, Default)]
 pub(super) struct Exits {
     asked: Mutex<BTreeMap<String, i32>>,
@@ -57,7 +56,7 @@ impl Exits {
     async fn of(&self, container: &str) -> i32 {
         loop {
             let mut changed = std::pin::pin!(self.changed.notified());
-            // Before the look: what is asked for after it must wake this up.
+            // Subscribe before checking, so that a request made after the check is not missed.
             changed.as_mut().enable();
             let asked = self.asked.lock().remove(container);
             match asked {
@@ -68,7 +67,7 @@ impl Exits {
     }
 }
 
-/// One container of a running pod, as its player sees it.
+/// The context for running one container of a pod.
 pub(super) struct Playing {
     pub(super) host: Arc<Host>,
     pub(super) pod: Arc<Pod>,
@@ -79,7 +78,7 @@ pub(super) struct Playing {
     orders: Orders,
 }
 
-/// Starts the containers of a pod. The future ends when all have ended for good; dropping it kills them.
+/// Starts a pod's containers. The future completes when all have terminated permanently. Dropping it kills them.
 pub(super) fn start_all(
     host: &Arc<Host>,
     pod: &Arc<Pod>,
@@ -129,7 +128,7 @@ impl Playing {
                 state.last = Some(run);
                 state.phase = Phase::Waiting {
                     reason: "CrashLoopBackOff",
-                    message: format!("started again in {} s", pause.as_secs()),
+                    message: format!("restarting in {} s", pause.as_secs()),
                 };
             });
             tokio::select! {
@@ -155,7 +154,7 @@ impl Playing {
         }
     }
 
-    /// A container that does nothing but become Ready.
+    /// Runs a container that only becomes Ready.
     async fn idle(&self) -> Ended {
         self.running();
         let mut end = std::pin::pin!(self.end());
@@ -175,7 +174,7 @@ impl Playing {
         }
     }
 
-    /// Objects of the pod's namespace.
+    /// Returns an API for the pod's namespace.
     pub(super) fn api<K>(&self) -> Api<K>
     where
         K: kube::Resource<Scope = NamespaceResourceScope>,
@@ -184,7 +183,7 @@ impl Playing {
         Api::namespaced(self.host.client.clone(), &self.pod.namespace().unwrap_or_default())
     }
 
-    /// Tells that the container runs, not yet Ready.
+    /// Marks the container as running but not yet Ready.
     pub(super) fn running(&self) {
         let started = clock::time();
         self.states.update(self.index, |state| {
@@ -193,7 +192,7 @@ impl Playing {
         });
     }
 
-    /// Tells why the container does not run yet.
+    /// Marks the container as waiting, with the reason.
     pub(super) fn waiting(&self, reason: &'static str, message: String) {
         self.states.update(self.index, |state| {
             state.ready = false;
@@ -201,12 +200,11 @@ impl Playing {
         });
     }
 
-    /// Tells whether the container is Ready.
     pub(super) fn ready(&self, ready: bool) {
         self.states.update(self.index, |state| state.ready = ready);
     }
 
-    /// Returns when a played container is to become Ready, or never.
+    /// Waits for the delay in the pod's `ready-after` annotation, which can be infinite.
     pub(super) async fn time_to_be_ready(&self) {
         match self.pod.annotations().get(READY_AFTER).map(String::as_str) {
             None => {}
@@ -217,7 +215,7 @@ impl Playing {
         }
     }
 
-    /// Returns when a played container has to be gone: killed, at its own end, or asked to stop and done with preStop.
+    /// Waits until a simulated container must terminate: it is killed, asked to exit, or stopped after preStop.
     pub(super) async fn end(&self) -> Ended {
         tokio::select! {
             _ = self.sigterm() => Ended::with_code(0),
@@ -226,12 +224,12 @@ impl Playing {
         }
     }
 
-    /// Returns when SIGKILL is ordered.
+    /// Waits until a crash is requested.
     pub(super) async fn crash(&self) {
         self.orders.crash.notified().await;
     }
 
-    /// Returns when SIGTERM is due, after preStop; the answer is when SIGKILL is.
+    /// Waits until SIGTERM is due, after preStop. Returns the deadline for SIGKILL.
     pub(super) async fn sigterm(&self) -> Deadline {
         let mut deadline = self.stop_is_asked().await;
         let lifecycle = self.spec.lifecycle.as_ref();
@@ -252,14 +250,14 @@ impl Playing {
     async fn stop_is_asked(&self) -> Deadline {
         let mut stop = self.orders.stop.clone();
         if stop.wait_for(Option::is_some).await.is_err() {
-            // The pod's task is ending, and this one with it.
+            // The pod's task is ending, which also aborts this task.
             std::future::pending::<()>().await;
         }
         Deadline { stop, not_before: None }
     }
 }
 
-/// The end of a grace period, which may come nearer while one waits for it.
+/// The end of a grace period. A later deletion can move it earlier.
 #[derive(Debug)]
 pub(super) struct Deadline {
     stop: watch::Receiver<Option<Instant>>,
@@ -267,7 +265,7 @@ pub(super) struct Deadline {
 }
 
 impl Deadline {
-    /// Returns when it has passed.
+    /// Waits until the deadline has passed.
     pub(super) async fn passed(&mut self) {
         loop {
             let asked = *self.stop.borrow_and_update();
@@ -280,7 +278,7 @@ impl Deadline {
     }
 }
 
-/// An image without tag and digest.
+/// Strips the tag and digest from an image.
 fn without_version(image: &str) -> &str {
     let image = image.split_once('@').map_or(image, |(image, _)| image);
     match image.rsplit_once(':') {
@@ -290,13 +288,13 @@ fn without_version(image: &str) -> &str {
     }
 }
 
-/// The last path element of an image, without tag and digest.
+/// Returns the last path element of an image, without tag and digest.
 fn short_name(image: &str) -> &str {
     let image = without_version(image);
     image.rsplit_once('/').map_or(image, |(_, name)| name)
 }
 
-/// `250ms`, `3s`, `1.5s` or `2m`; `None` for anything else, `never` among them.
+/// Parses `250ms`, `3s`, `1.5s` or `2m`. Returns `None` for anything else, including `never`.
 fn parse_duration(text: &str) -> Option<Duration> {
     let (number, unit) = text.split_at(text.find(|c: char| c.is_ascii_alphabetic())?);
     let seconds_per_unit = match unit {

@@ -1,7 +1,7 @@
-//! What a program of a pod is told: arguments and environment, translated from the pod's world into this machine's.
+//! Builds the arguments and environment of a pod's process, translated for the local machine.
 //!
-//! A container has its own file system and its own address; a local process has neither. So mount paths become the
-//! folders that hold the volumes, and `0.0.0.0` becomes the pod's own loopback address. Nothing else is changed.
+//! Unlike a container, a local process has no file system or address of its own. Mount paths are therefore replaced by
+//! the volumes' directories, and `0.0.0.0` by the pod's loopback address. Nothing else is changed.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -14,10 +14,10 @@ use kube::ResourceExt as _;
 
 use super::container::Playing;
 
-/// The address on which a program in a container listens to everybody.
+/// The wildcard listen address.
 const EVERYBODY: &str = "0.0.0.0";
 
-/// Where each mount path of a container really is.
+/// The local directory for each of a container's mount paths.
 #[derive(Debug, Default)]
 pub(super) struct Mounts(Vec<(String, PathBuf)>);
 
@@ -29,18 +29,18 @@ impl Mounts {
         self.0.sort_by_key(|(path, _)| std::cmp::Reverse(path.len()));
     }
 
-    /// The folder that is mounted at exactly this path.
+    /// Returns the directory that is mounted at exactly this path.
     pub(super) fn get(&self, mount_path: &str) -> Option<&PathBuf> {
         self.0.iter().find(|(path, _)| path == mount_path).map(|(_, folder)| folder)
     }
 
-    /// Replaces every mount path in a text, in one pass: what was put in is not looked at again.
+    /// Replaces every mount path in a text. Uses a single pass, so replacements are not translated again.
     pub(super) fn translate(&self, text: &str) -> String {
         let mut translated = String::with_capacity(text.len());
         let mut rest = text;
         let mut previous = None;
         while let Some(next) = rest.chars().next() {
-            // A path starts where no path goes on, and ends at a slash or where no name goes on.
+            // A match must not be preceded or followed by a file name character.
             let starts = next == '/' && !previous.is_some_and(is_of_a_name);
             let hit = self.0.iter().filter(|_| starts).find_map(|(path, folder)| {
                 let after = rest.strip_prefix(path.as_str())?;
@@ -64,8 +64,8 @@ fn is_of_a_name(c: char) -> bool {
     c.is_alphanumeric() || matches!(c, '.' | '_' | '-')
 }
 
-/// Replaces `$(NAME)` by the value of that variable, and `$$` by `$`, as a kubelet does in arguments and values; what
-/// names no known variable stays as it is.
+/// Replaces `$(NAME)` with the variable's value and `$$` with `$`, as a kubelet does in arguments and values.
+/// References to unknown variables are left unchanged.
 pub(super) fn expand(text: &str, variables: &BTreeMap<String, String>) -> String {
     let mut expanded = String::with_capacity(text.len());
     let mut rest = text;
@@ -92,7 +92,7 @@ fn reference<'a, 'v>(text: &'a str, variables: &'v BTreeMap<String, String>) -> 
     Some((variables.get(name)?, left))
 }
 
-/// Replaces `0.0.0.0:port` by what `listen` answers for the port.
+/// Replaces `0.0.0.0:port` with the address that `listen` returns for the port.
 pub(super) fn replace_listeners(
     text: &str,
     listen: impl Fn(u16) -> anyhow::Result<SocketAddr>,
@@ -118,7 +118,7 @@ pub(super) fn replace_listeners(
     Ok(replaced)
 }
 
-/// The container's environment: `defaults` first, then what the pod says, later ones seeing earlier ones.
+/// Builds the container's environment from `defaults`, then the pod spec. A variable can refer to earlier variables.
 pub(super) async fn variables(
     playing: &Playing,
     defaults: &[(String, String)],
@@ -139,7 +139,7 @@ pub(super) async fn variables(
     Ok(variables)
 }
 
-/// All values of a ConfigMap or a Secret.
+/// Returns all values of a ConfigMap or a Secret.
 async fn values_of(playing: &Playing, source: &EnvFromSource) -> anyhow::Result<BTreeMap<String, String>> {
     if let Some(from) = &source.config_map_ref {
         let map = playing.api::<ConfigMap>().get_opt(&from.name).await?;
@@ -152,7 +152,7 @@ async fn values_of(playing: &Playing, source: &EnvFromSource) -> anyhow::Result<
         let text = |bytes: ByteString| String::from_utf8_lossy(&bytes.0).into_owned();
         Ok(data.into_iter().map(|(key, value)| (key, text(value))).collect())
     } else {
-        bail!("it names neither a ConfigMap nor a Secret")
+        bail!("the source specifies neither a ConfigMap nor a Secret")
     }
 }
 
@@ -180,7 +180,7 @@ async fn value_from(playing: &Playing, source: &EnvVarSource) -> anyhow::Result<
         let value = value.map(|bytes| String::from_utf8_lossy(&bytes.0).into_owned());
         return present(value, key.optional, &format!("key {} of Secret {}", key.key, key.name));
     }
-    bail!("this kind of valueFrom is not played by the node agent: {source:?}")
+    bail!("the node agent does not support this kind of valueFrom: {source:?}")
 }
 
 fn present<T>(value: Option<T>, optional: Option<bool>, what: &str) -> anyhow::Result<Option<T>> {
@@ -190,7 +190,7 @@ fn present<T>(value: Option<T>, optional: Option<bool>, what: &str) -> anyhow::R
     Ok(value)
 }
 
-/// A field of the downward API. Pods see their `10.A.x.y` address, which others reach them by.
+/// Returns a downward API field. The pod IP is the `10.A.x.y` address that others use to reach the pod.
 pub(super) fn field_of(pod: &Pod, path: &str, playing: &Playing) -> anyhow::Result<String> {
     let spec = pod.spec.as_ref();
     let value = match path {
@@ -207,7 +207,7 @@ pub(super) fn field_of(pod: &Pod, path: &str, playing: &Playing) -> anyhow::Resu
             } else if let Some(key) = entry("metadata.annotations['") {
                 Some(pod.annotations().get(&key).cloned().unwrap_or_default())
             } else {
-                bail!("the field {path} is not played by the node agent")
+                bail!("the node agent does not support the field {path}")
             }
         }
     };

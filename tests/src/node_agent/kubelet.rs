@@ -1,7 +1,7 @@
-//! The part of a kubelet's own API that a person at the keyboard needs: `kubectl logs`, with `-f` and `--tail`.
+//! The part of the kubelet API that `kubectl logs` needs, including `-f` and `--tail`.
 //!
-//! The API server passes the request on to port 10250 of the pod's node. It does not check the certificate there when it
-//! was given no authority to check it with, so each agent makes its own.
+//! The API server forwards the request to port 10250 of the pod's node. It has no kubelet CA and does not verify the
+//! certificate, so each agent uses a self-signed one.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -31,22 +31,22 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::Host;
 
-/// A kubelet's port, which the Node's status names too.
+/// The kubelet port, which also appears in the Node's status.
 pub(super) const PORT: u16 = 10250;
 
-/// How often a followed log is looked at for more.
+/// Polling interval for a followed log.
 const FOLLOW_EVERY: Duration = Duration::from_millis(100);
 
-/// How much of a log is sent at once.
+/// Size of each chunk of a log response.
 const CHUNK: usize = 64 * 1024;
 
 type Body = UnsyncBoxBody<Bytes, std::io::Error>;
 
-/// The logs that programs write to now, with how many: a log is followed as long as there is one.
+/// The number of active writers per log file. A log is followed while it has a writer.
 #[derive(Debug, Default, Clone)]
 pub(super) struct Writers(Arc<Mutex<HashMap<PathBuf, usize>>>);
 
-/// Held while a program writes to a log.
+/// A guard that is held while a process writes to a log.
 #[derive(Debug)]
 pub(super) struct Writing {
     writers: Writers,
@@ -76,10 +76,10 @@ impl Drop for Writing {
     }
 }
 
-/// What every simulated kubelet of an agent serves with.
+/// Builds the TLS configuration that all of an agent's simulated kubelets share.
 ///
 /// # Errors
-/// When no certificate can be made.
+/// If the certificate cannot be generated.
 pub(super) fn tls() -> anyhow::Result<Arc<ServerConfig>> {
     let certified = rcgen::generate_simple_self_signed(["simulated-kubelet".to_owned()])?;
     let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(certified.signing_key.serialize_der()));
@@ -143,12 +143,12 @@ struct Asked {
     pod: String,
     container: String,
     follow: bool,
-    /// Only so many last lines.
+    /// Number of lines to return from the end of the log.
     tail: Option<usize>,
 }
 
 impl Asked {
-    /// Reads `/containerLogs/NAMESPACE/POD/CONTAINER?follow=true&tailLines=N`.
+    /// Parses `/containerLogs/NAMESPACE/POD/CONTAINER?follow=true&tailLines=N`.
     fn parse(uri: &http::Uri) -> Result<Self, String> {
         let path: Vec<&str> = uri.path().split('/').collect();
         let ["", "containerLogs", namespace, pod, container] = path.as_slice() else {
@@ -175,7 +175,7 @@ impl Asked {
 async fn open(host: &Host, asked: &Asked) -> anyhow::Result<Body> {
     let log = host.log_file(&asked.namespace, &asked.pod, &asked.container);
     if !log.exists() {
-        // A played container: it is there, and writes nothing.
+        // Simulated containers write no log.
         return Ok(text(String::new()));
     }
     let mut file = File::open(&log).await.with_context(|| format!("cannot read {}", log.display()))?;
@@ -189,7 +189,7 @@ async fn open(host: &Host, asked: &Asked) -> anyhow::Result<Body> {
     Ok(StreamBody::new(frames).boxed_unsync())
 }
 
-/// Where the last `lines` lines begin.
+/// Returns the offset of the last `lines` lines.
 fn start_of_tail(text: &[u8], lines: usize) -> usize {
     let ends = text.iter().enumerate().rev().filter(|(index, byte)| **byte == b'\n' && index + 1 < text.len());
     match lines {
@@ -198,7 +198,7 @@ fn start_of_tail(text: &[u8], lines: usize) -> usize {
     }
 }
 
-/// The rest of a file, and what is added to it as long as somebody writes, when `writers` are given.
+/// Streams the rest of a file. If `writers` is given, follows the file while it has a writer.
 fn chunks(
     file: File,
     log: PathBuf,
@@ -206,7 +206,7 @@ fn chunks(
 ) -> impl Stream<Item = std::io::Result<Frame<Bytes>>> + Send {
     stream::try_unfold((file, log, writers), |(mut file, log, writers)| async move {
         loop {
-            // Looked at before the end is reached: what the last writer wrote last must not be missed.
+            // Check before reading, so that the last writer's final output is not missed.
             let more_may_come = writers.as_ref().is_some_and(|writers| writers.is_written(&log));
             let mut chunk = Vec::with_capacity(CHUNK);
             if file.read_buf(&mut chunk).await? > 0 {

@@ -1,7 +1,7 @@
 //! One simulated Node: its status, its lease and its kubelet's API.
 //!
-//! The node-lifecycle-controller of the real controller-manager believes a Node while its Lease is renewed and removes
-//! the `not-ready` taint that every new Node carries once the Ready condition is true.
+//! The real node-lifecycle-controller treats a Node as healthy while its Lease is renewed. It removes a new Node's
+//! `not-ready` taint once the Ready condition is true.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -18,17 +18,17 @@ use tokio_util::task::AbortOnDropHandle;
 use super::{Host, kubelet};
 use crate::clock;
 
-/// A kubelet's own figures: it renews its lease every 10 s, and the lease lasts 40 s.
+/// The kubelet's defaults: it renews its Lease every 10 s, and the Lease lasts 40 s.
 const RENEW_EVERY: Duration = Duration::from_secs(10);
 const LEASE_SECONDS: i32 = 40;
 
-/// After a failed write; the API server is usually being restarted by a test then.
+/// Delay after a failed write, which usually means that a test is restarting the API server.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// Where kubelets keep their leases.
+/// The namespace of node Leases.
 const LEASES: &str = "kube-node-lease";
 
-/// Plays one Node; dropping it is the machine's sudden end.
+/// The simulation of one Node. Dropping it simulates a sudden machine failure.
 pub(super) struct Worker {
     uid: String,
     address: Ipv4Addr,
@@ -66,7 +66,7 @@ impl Worker {
         node.metadata.uid.as_deref() == Some(self.uid.as_str())
     }
 
-    /// The node's InternalIP.
+    /// Returns the node's InternalIP.
     pub(super) fn address(&self) -> Ipv4Addr {
         self.address
     }
@@ -82,8 +82,8 @@ impl Drop for Worker {
     }
 }
 
-/// Writes the status whenever it is not what it should be: at first, and after the node-lifecycle-controller has set
-/// the Ready condition to Unknown during an outage.
+/// Writes the Node's status whenever it is incomplete: initially, and after the node-lifecycle-controller has set the
+/// Ready condition to Unknown during an outage.
 async fn keep_status(client: kube::Client, mut updates: watch::Receiver<Node>, address: Ipv4Addr) {
     let nodes: Api<Node> = Api::all(client);
     loop {
@@ -104,7 +104,7 @@ async fn keep_status(client: kube::Client, mut updates: watch::Receiver<Node>, a
     }
 }
 
-/// The patch that makes a Node's status whole; `None` when it is. A capacity that the Node's creator set is kept.
+/// Returns the patch that completes a Node's status, or `None` if it is complete. An existing capacity is kept.
 fn missing_status(node: &Node, address: Ipv4Addr) -> Option<Value> {
     let status = node.status.clone().unwrap_or_default();
     let ready =

@@ -18,10 +18,10 @@ use super::container::{self, Exits, Orders};
 use super::status::{self, ContainerState, Place, Transitions};
 use crate::clock;
 
-/// After a write that the API server did not answer; it is usually being restarted by a test then.
+/// Delay after a failed write, which usually means that a test is restarting the API server.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// Plays one pod; dropping it kills the pod's containers at once.
+/// The simulation of one pod. Dropping it kills the pod's containers immediately.
 #[derive(Debug)]
 pub(super) struct Worker {
     latest: watch::Sender<Arc<Pod>>,
@@ -42,12 +42,12 @@ impl Worker {
         self.latest.send_replace(pod);
     }
 
-    /// Kills the containers that run now.
+    /// Kills the running containers.
     pub(super) fn crash(&self) {
         self.crash.notify_waiters();
     }
 
-    /// Lets a played container, or all of them, end by themselves.
+    /// Makes one simulated container, or all of them, exit with this code.
     pub(super) fn finish(&self, container: Option<&str>, exit_code: i32) {
         let pod = self.latest.borrow().clone();
         let all = pod.spec.iter().flat_map(|spec| &spec.containers).map(|container| container.name.clone());
@@ -89,7 +89,7 @@ async fn play(
     let pod = updates.borrow_and_update().clone();
     let pods: Api<Pod> = Api::namespaced(host.client.clone(), &pod.namespace().unwrap_or_default());
     if is_over(&pod) || deadline_of(&pod).is_some() {
-        // Ended, or asked to go before anything of it was started.
+        // The pod has already finished, or was deleted before it started.
         wait_for_deletion(&mut updates).await;
         delete(&pods, &pod).await;
         return;
@@ -97,7 +97,7 @@ async fn play(
     let address = match host.network.allocate() {
         Ok(address) => Lease { host: host.clone(), address },
         Err(error) => {
-            tracing::error!(pod = pod.name_any(), "cannot play a pod: {error:#}");
+            tracing::error!(pod = pod.name_any(), "cannot simulate the pod: {error:#}");
             return;
         }
     };
@@ -133,7 +133,7 @@ async fn play(
     }
 }
 
-/// A pod's address, given back when the pod is gone.
+/// A pod's address, which is freed on drop.
 struct Lease {
     host: Arc<Host>,
     address: Ipv4Addr,
@@ -150,15 +150,15 @@ fn is_over(pod: &Pod) -> bool {
     matches!(phase, Some("Succeeded" | "Failed"))
 }
 
-/// When a pod that was asked to go has to be gone, counted from now: the grace period is what it was granted when it
-/// was deleted, and the agent hears of that within milliseconds.
+/// Returns the end of a terminating pod's grace period. It is counted from now, because the agent sees a deletion
+/// within milliseconds.
 fn deadline_of(pod: &Pod) -> Option<Instant> {
     pod.metadata.deletion_timestamp.as_ref()?;
     let grace = pod.metadata.deletion_grace_period_seconds.unwrap_or_default();
     Some(Instant::now() + Duration::from_secs(grace.max(0) as u64))
 }
 
-/// A later deletion may shorten a grace period, and no update may lengthen it.
+/// Moves the known deadline earlier, never later. Returns whether it changed.
 fn shorten(known: &mut Option<Instant>, deadline: Option<Instant>) -> bool {
     let shorter = match (*known, deadline) {
         (_, None) => false,
@@ -171,16 +171,16 @@ fn shorten(known: &mut Option<Instant>, deadline: Option<Instant>) -> bool {
     shorter
 }
 
-/// Returns when the pod's object is to be deleted. A pod that ended by itself keeps its object until somebody asks.
+/// Waits until the pod has a deletion timestamp. A finished pod's object remains until a client deletes it.
 async fn wait_for_deletion(updates: &mut watch::Receiver<Arc<Pod>>) {
     let asked = updates.wait_for(|pod| pod.metadata.deletion_timestamp.is_some()).await.is_ok();
     if !asked {
-        // The worker is being dropped: so is this task.
+        // The worker is being dropped, which also aborts this task.
         std::future::pending::<()>().await;
     }
 }
 
-/// Deletes the object as a kubelet does once the containers have ended: without grace, and only this very pod.
+/// Deletes the object as a kubelet does after the containers have terminated: no grace period, and a UID precondition.
 async fn delete(pods: &Api<Pod>, pod: &Pod) {
     let params = DeleteParams {
         grace_period_seconds: Some(0),
@@ -191,19 +191,19 @@ async fn delete(pods: &Api<Pod>, pod: &Pod) {
     loop {
         match pods.delete(&name, &params).await {
             Ok(_) => return,
-            // Gone, or another pod has its name by now.
+            // The pod is gone, or was replaced by another with the same name.
             Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => return,
-            Err(error) => tracing::debug!(pod = name, %error, "cannot delete a pod that has ended"),
+            Err(error) => tracing::debug!(pod = name, %error, "cannot delete a terminated pod"),
         }
         tokio::time::sleep(RETRY).await;
     }
 }
 
-/// Writes a pod's status in the order wanted, skipping what is outdated, until the API server has it.
+/// A task that writes a pod's latest desired status, skipping outdated ones, and retries until it is stored.
 #[derive(Debug)]
 struct StatusWriter {
     wanted: watch::Sender<Value>,
-    /// The last one that was written, or refused for good.
+    /// The last status that was written or permanently rejected.
     settled: watch::Receiver<Value>,
     _task: AbortOnDropHandle<()>,
 }
@@ -229,19 +229,19 @@ impl StatusWriter {
         });
     }
 
-    /// Writes once more what is written already: somebody else has changed it, such as the node-lifecycle-controller
-    /// while the node's heartbeat was missed.
+    /// Writes the current status again because another client changed it. For example, the node-lifecycle-controller
+    /// does so after missed node heartbeats.
     fn repeat(&self) {
         if *self.settled.borrow() == *self.wanted.borrow() {
             self.wanted.send_modify(|_| {});
         }
     }
 
-    /// Waits until the last wanted status is written, or can never be because the pod is gone.
+    /// Waits until the latest desired status is written, or the pod is gone.
     async fn flush(&self) {
         let wanted = self.wanted.borrow().clone();
         let mut settled = self.settled.clone();
-        // An error means that the writer has ended: the pod is gone.
+        // An error means that the writer task has exited because the pod is gone.
         let _ = settled.wait_for(|value| *value == wanted).await;
     }
 }
@@ -260,11 +260,11 @@ async fn write_statuses(
                     announce.send_replace(patch);
                     break;
                 }
-                // Gone, or another pod has its name by now: the patch carries the UID.
+                // The pod is gone or was replaced. The UID in the patch causes the conflict.
                 Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => return,
-                // Never right by being repeated.
+                // Retrying cannot succeed.
                 Err(kube::Error::Api(status)) if matches!(status.code, 400 | 422) => {
-                    tracing::error!(pod = name, "the API server refuses a pod's status: {}", status.message);
+                    tracing::error!(pod = name, "the API server rejected the pod's status: {}", status.message);
                     announce.send_replace(patch);
                     break;
                 }

@@ -1,4 +1,4 @@
-//! Probes of a program's container: httpGet and tcpSocket, really polled.
+//! Runs the httpGet and tcpSocket probes of a container that is backed by a real process.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -14,20 +14,20 @@ use tokio::sync::mpsc;
 use super::container::Playing;
 use crate::plain_http;
 
-/// How often an unready program is asked before its first success, where its probe's period is longer: a kubelet would
-/// wait for whole periods, and every installation in a test would wait with it.
+/// Probe interval until the first success, unless the probe's period is shorter. A kubelet waits full periods, which
+/// would slow down every installation in a test.
 const FIRST_PERIOD: Duration = Duration::from_millis(100);
 
-/// What probes say about a running program.
+/// A result of a container's probes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// The container is Ready, or no longer.
+    /// The container's readiness changed.
     Ready(bool),
-    /// The container has to be killed, and why.
+    /// The container must be killed for this reason.
     Kill(String),
 }
 
-/// Polls the container's probes and sends what changes. Without a readinessProbe it is Ready once started.
+/// Polls the container's probes and sends each change. A container without a readinessProbe is Ready once started.
 pub(super) async fn watch(playing: &Playing, verdicts: mpsc::UnboundedSender<Verdict>) -> Infallible {
     if let Some(startup) = &playing.spec.startup_probe {
         let (started, why) = Poll::new(playing, startup).next_change(None).await;
@@ -65,7 +65,7 @@ struct Poll<'a> {
     playing: &'a Playing,
     probe: &'a Probe,
     timeout: Duration,
-    /// Before the next attempt.
+    /// Delay before the next attempt.
     pause: Duration,
     tally: Tally,
 }
@@ -81,12 +81,12 @@ impl<'a> Poll<'a> {
         }
     }
 
-    /// Polls until the probe's threshold for another value than `current` is reached.
+    /// Polls until a threshold is reached for a result other than `current`.
     async fn next_change(&mut self, current: Option<bool>) -> (bool, String) {
         loop {
             tokio::time::sleep(self.pause).await;
             let answer = tokio::time::timeout(self.timeout, attempt(self.playing, self.probe)).await;
-            let answer = answer.unwrap_or_else(|_| Err(anyhow::anyhow!("no answer within {:?}", self.timeout)));
+            let answer = answer.unwrap_or_else(|_| Err(anyhow::anyhow!("no response within {:?}", self.timeout)));
             let verdict = self.tally.note(answer.is_ok());
             self.pause = self.tally.pause();
             if let Some(verdict) = verdict.filter(|verdict| Some(*verdict) != current) {
@@ -97,7 +97,7 @@ impl<'a> Poll<'a> {
     }
 }
 
-/// A probe's thresholds, with the API's defaults filled in, and how its last answers count against them.
+/// A probe's thresholds, with API defaults applied, and its consecutive successes and failures.
 #[derive(Debug)]
 struct Tally {
     period: Duration,
@@ -105,7 +105,7 @@ struct Tally {
     successes: u32,
     good: u32,
     bad: u32,
-    /// Until the first good answer a program is asked more often than agreed.
+    /// True until the first success. Probes run at the shorter initial period during that time.
     quick: bool,
 }
 
@@ -122,19 +122,19 @@ impl Tally {
         }
     }
 
-    /// Counts an answer; the result is what the probe says now, where a threshold is reached.
+    /// Records an attempt. Returns the probe's result if a threshold is reached.
     fn note(&mut self, good: bool) -> Option<bool> {
         if good {
             (self.good, self.bad, self.quick) = (self.good + 1, 0, false);
             return (self.good >= self.successes).then_some(true);
         }
         (self.good, self.bad) = (0, self.bad + 1);
-        // Quick attempts weigh as little as they take: the threshold is reached after the same time.
+        // Weight attempts by their interval, so that the failure threshold is reached after the same total time.
         let weighed = if self.quick { FIRST_PERIOD * self.bad } else { self.period * self.bad };
         (weighed >= self.period * self.failures).then_some(false)
     }
 
-    /// How long to wait for the next attempt.
+    /// Returns the delay before the next attempt.
     fn pause(&self) -> Duration {
         if self.quick { self.period.min(FIRST_PERIOD) } else { self.period }
     }
@@ -156,7 +156,7 @@ async fn attempt(playing: &Playing, probe: &Probe) -> anyhow::Result<()> {
         TcpStream::connect(address_of(playing, &action.port)?).await?;
         Ok(())
     } else {
-        bail!("only httpGet and tcpSocket probes are played by the node agent")
+        bail!("the node agent supports only httpGet and tcpSocket probes")
     }
 }
 
@@ -171,14 +171,14 @@ fn address_of(playing: &Playing, port: &IntOrString) -> anyhow::Result<SocketAdd
                 .with_context(|| format!("the container declares no port {name}"))?
         }
     };
-    let number = u16::try_from(number).with_context(|| format!("{number} is no port"))?;
+    let number = u16::try_from(number).with_context(|| format!("{number} is not a valid port"))?;
     Ok(playing.host.network.reach(playing.address, number))
 }
 
 async fn http_get(address: SocketAddr, action: &HTTPGetAction) -> anyhow::Result<()> {
     ensure!(
         action.scheme.as_deref().is_none_or(|scheme| scheme == "HTTP"),
-        "only probes over plain HTTP are played by the node agent"
+        "the node agent supports only plain HTTP probes"
     );
     let mut headers = Vec::new();
     for extra in action.http_headers.iter().flatten() {

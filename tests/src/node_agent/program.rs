@@ -1,5 +1,5 @@
-//! A container whose image is a program of this machine, run with what its pod says: arguments, environment, volumes,
-//! the ServiceAccount's own token, probes.
+//! Runs a container as a local process, with the pod's arguments, environment, volumes, ServiceAccount token and
+//! probes.
 
 use std::fs::OpenOptions;
 use std::os::unix::process::ExitStatusExt as _;
@@ -21,22 +21,23 @@ use super::volumes::{self, Volumes};
 use crate::control_plane::write_kubeconfig;
 use crate::process::{self, Process, Signal};
 
-/// A kubelet tries a mount that failed again and again too: what it is made from may come later than the pod.
+/// Delay before retrying a failed start. A kubelet also retries, because a volume's source may be created after the
+/// pod.
 const RETRY: Duration = Duration::from_millis(250);
 
-/// Where the admission plugin ServiceAccount mounts a pod's credentials.
+/// Where the ServiceAccount admission plugin mounts a pod's credentials.
 const CREDENTIALS: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
-/// What stands behind an image.
+/// The local executable that implements an image.
 #[derive(Debug, Clone)]
 pub struct Program {
-    /// The program, which plays the image's entry point.
+    /// The executable, which acts as the image's entrypoint.
     pub path: PathBuf,
-    /// The environment that the image brings along; a pod's own overrides it.
+    /// The image's environment variables. The pod spec overrides them.
     pub environment: Vec<(String, String)>,
 }
 
-/// A running program, and what lasts as long as it runs.
+/// A running process and the resources that live as long as it does.
 struct Started {
     process: Process,
     _volumes: Volumes,
@@ -90,7 +91,7 @@ fn ended(status: Option<ExitStatus>) -> Ended {
     Ended::with_code(code.unwrap_or(1))
 }
 
-/// Starts the program, as soon as everything it needs is there.
+/// Starts the program, retrying until everything it needs exists.
 async fn start(playing: &Playing, program: &Program) -> Started {
     loop {
         match try_start(playing, program).await {
@@ -106,7 +107,7 @@ async fn start(playing: &Playing, program: &Program) -> Started {
 async fn try_start(playing: &Playing, program: &Program) -> anyhow::Result<Started> {
     let (pod, host) = (&playing.pod, &playing.host);
     let folder = host.pods.join(pod.uid().unwrap_or_default());
-    std::fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;
+    std::fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
     let volumes = volumes::prepare(playing, &folder).await?;
     let variables = environment::variables(playing, &program.environment).await?;
 
@@ -115,7 +116,7 @@ async fn try_start(playing: &Playing, program: &Program) -> anyhow::Result<Start
         replace_listeners(&text, |port| host.network.listen_address(playing.address, port))
     };
     let mut command = process::guarded(&program.path);
-    // The first word of `command` replaces the image's entry point, which is the program in either case.
+    // Skip the first word of `command`. It replaces the image's entrypoint, which is always the registered program.
     let words = playing.spec.command.iter().flatten().skip(1);
     for word in words.chain(playing.spec.args.iter().flatten()) {
         command.arg(translate(&environment::expand(word, &variables))?);

@@ -1,4 +1,4 @@
-//! What a pod's status says, as a pure function of what its containers do.
+//! Computes a pod's status as a pure function of its containers' states.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -8,14 +8,14 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
-/// How a container ended.
+/// How a container terminated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Ended {
-    /// The exit code; 128 + n for signal n, as container runtimes report it.
+    /// The exit code, or 128 + n for signal n, as container runtimes report it.
     pub(super) exit_code: i32,
     /// `Completed`, `Error` or another single word.
     pub(super) reason: &'static str,
-    /// For people, may be empty.
+    /// A human-readable message, which may be empty.
     pub(super) message: String,
 }
 
@@ -29,7 +29,7 @@ impl Ended {
     }
 }
 
-/// An ended run of a container with its times.
+/// One finished run of a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Run {
     pub(super) started: Time,
@@ -37,18 +37,17 @@ pub(super) struct Run {
     pub(super) ended: Ended,
 }
 
-/// What a container does now.
+/// A container's current phase.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// Not started, or waiting to be started again.
+    /// Not started, or waiting for a restart.
     Waiting { reason: &'static str, message: String },
-    /// Running since then.
     Running { started: Time },
-    /// Ended, and not started again.
+    /// Terminated, and not restarted.
     Terminated(Run),
 }
 
-/// All that a pod's status says about one container.
+/// The state of one container in a pod's status.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ContainerState {
     pub(super) phase: Phase,
@@ -68,7 +67,7 @@ impl Default for ContainerState {
     }
 }
 
-/// Since when each condition of one pod has the value it has.
+/// The value and last transition time of each condition of one pod.
 #[derive(Debug, Default)]
 pub(super) struct Transitions(BTreeMap<&'static str, (bool, Time)>);
 
@@ -82,14 +81,14 @@ impl Transitions {
     }
 }
 
-/// Where a pod is.
+/// The IP addresses of a pod and its node.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Place {
     pub(super) pod: Ipv4Addr,
     pub(super) node: Ipv4Addr,
 }
 
-/// The pod's phase. `over` says that no container will be started again.
+/// Returns the pod's phase. `over` is true if no container will be restarted.
 pub(super) fn phase(states: &[ContainerState], over: bool) -> &'static str {
     let ended: Option<Vec<&Run>> = states
         .iter()
@@ -110,7 +109,7 @@ fn are_ready(states: &[ContainerState]) -> bool {
     !states.is_empty() && states.iter().all(|state| state.ready)
 }
 
-/// Whether the pod's object says otherwise than its containers whether it is Ready.
+/// Returns whether the pod's stored Ready condition disagrees with its containers.
 pub(super) fn is_contradicted(pod: &Pod, states: &[ContainerState]) -> bool {
     let conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let mut said =
@@ -122,8 +121,8 @@ fn never_ran(state: &ContainerState) -> bool {
     matches!(state.phase, Phase::Waiting { .. }) && state.last.is_none()
 }
 
-/// The strategic merge patch that writes the whole status of a pod that a kubelet owns. Conditions of others (the
-/// scheduler's `PodScheduled`, the eviction's `DisruptionTarget`) stay, because conditions merge by type.
+/// Builds the strategic merge patch for the kubelet's part of a pod's status. Conditions merge by type, so those set by
+/// others, such as `PodScheduled` and `DisruptionTarget`, are kept.
 pub(super) fn patch(
     pod: &Pod,
     place: Place,

@@ -1,4 +1,4 @@
-//! The volumes of a pod, as folders of this machine.
+//! Implements a pod's volumes as local directories.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::symlink;
@@ -19,22 +19,22 @@ use super::container::Playing;
 use super::environment::{Mounts, field_of};
 use crate::watching::{Change, changes};
 
-/// A token lasts as long as any test cluster, so that it need not be rotated; it ends with its pod anyway.
+/// Long enough to outlast any test cluster, so tokens need no rotation. A token is also bound to its pod's lifetime.
 const TOKEN_SECONDS: i64 = 24 * 3600;
 
 type Files = BTreeMap<String, Vec<u8>>;
 
-/// The volumes of one container, kept current while this lives.
+/// The volumes of one container. They are refreshed until this value is dropped.
 #[derive(Debug, Default)]
 pub(super) struct Volumes {
     pub(super) mounts: Mounts,
     refreshers: Vec<AbortOnDropHandle<()>>,
 }
 
-/// Makes every volume that the container mounts.
+/// Creates every volume that the container mounts.
 ///
 /// # Errors
-/// When an object that a volume is made from does not exist (yet), or a volume is of a kind that is not played.
+/// If a volume's source object does not exist yet, or the volume type is unsupported.
 pub(super) async fn prepare(playing: &Playing, folder: &Path) -> anyhow::Result<Volumes> {
     let mut prepared = Volumes::default();
     let volumes = playing.pod.spec.as_ref().and_then(|spec| spec.volumes.as_deref());
@@ -69,7 +69,7 @@ async fn files_of(playing: &Playing, volume: &Volume) -> anyhow::Result<Files> {
     } else if volume.empty_dir.is_some() {
         Ok(Files::new())
     } else {
-        bail!("this kind of volume is not played by the node agent")
+        bail!("the node agent does not support this kind of volume")
     }
 }
 
@@ -84,17 +84,17 @@ async fn projected(playing: &Playing, projection: &VolumeProjection) -> anyhow::
     } else if let Some(source) = &projection.downward_api {
         let mut files = Files::new();
         for item in source.items.iter().flatten() {
-            let field = item.field_ref.as_ref().context("only fieldRef is played by the node agent")?;
+            let field = item.field_ref.as_ref().context("the node agent supports only fieldRef")?;
             let value = field_of(&playing.pod, &field.field_path, playing)?;
             files.insert(item.path.clone(), value.into_bytes());
         }
         Ok(files)
     } else {
-        bail!("this kind of projection is not played by the node agent: {projection:?}")
+        bail!("the node agent does not support this kind of projection: {projection:?}")
     }
 }
 
-/// A token of the pod's own ServiceAccount, bound to the pod: what the program may do is what the chart's RBAC says.
+/// Requests a pod-bound token for the pod's ServiceAccount, so the process has exactly the chart's RBAC permissions.
 async fn token(playing: &Playing, source: &ServiceAccountTokenProjection) -> anyhow::Result<String> {
     let pod = &playing.pod;
     let account = pod.spec.as_ref().and_then(|spec| spec.service_account_name.clone());
@@ -165,7 +165,7 @@ fn select(mut files: Files, items: Option<&[KeyToPath]>) -> Files {
     }
 }
 
-/// A volume of a ConfigMap or a Secret follows it, as a kubelet's does, only sooner.
+/// Keeps a ConfigMap or Secret volume up to date, as a kubelet does but with less delay.
 fn keep_current(playing: &Playing, volume: &Volume, place: &Path) -> Option<AbortOnDropHandle<()>> {
     if let Some(source) = volume.config_map.clone() {
         let files = move |map| select(config_map_files(map), source.items.as_deref());
@@ -205,15 +205,15 @@ where
     }))
 }
 
-/// The link to the folder of the version in force, and its name while it is made.
+/// The symlink to the current version's directory, and its temporary name during an update.
 const DATA: &str = "..data";
 const NEXT_DATA: &str = "..data_tmp";
 
-/// Makes the folder hold these files, all of them at once: each version has a folder of its own, which one link names, and
-/// the files are links through that one (kubernetes, `pkg/volume/util/atomic_writer.go`). A version that is there already
-/// is not touched.
+/// Atomically replaces the files in a directory. Each version has its own subdirectory, one symlink points to the
+/// current version, and the files are symlinks through it (Kubernetes, `pkg/volume/util/atomic_writer.go`). Does
+/// nothing if the content is unchanged.
 fn replace_files(folder: &Path, files: &Files) -> anyhow::Result<()> {
-    std::fs::create_dir_all(folder).with_context(|| format!("cannot make {}", folder.display()))?;
+    std::fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
     let present = std::fs::read_link(folder.join(DATA)).ok();
     let unchanged = |version: &PathBuf| files_in(&folder.join(version)).is_ok_and(|found| found == *files);
     if files.is_empty() || present.as_ref().is_some_and(unchanged) {
@@ -228,7 +228,7 @@ fn replace_files(folder: &Path, files: &Files) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A name for a version that is not there.
+/// Returns an unused name for a version directory.
 fn free_name(folder: &Path) -> PathBuf {
     let mut names = (1_u64..).map(|number| PathBuf::from(format!("..{number}")));
     names.find(|name| !folder.join(name).exists()).unwrap_or_default()
@@ -251,7 +251,7 @@ fn write_version(folder: &Path, version: &Path, files: &Files) -> std::io::Resul
     Ok(())
 }
 
-/// Every file below a folder, by its path in it.
+/// Reads every file under a directory, keyed by relative path.
 fn files_in(folder: &Path) -> std::io::Result<Files> {
     let mut files = Files::new();
     let mut folders = vec![folder.to_owned()];

@@ -1,8 +1,7 @@
-//! The image `belay.dev/web`: an HTTP server that answers 200 with the name of its pod.
+//! The image `belay.dev/web`: an HTTP server that responds with status 200 and its pod's name.
 //!
-//! It listens on every port that the container declares, from the moment the pod becomes Ready, and cuts everything at
-//! the moment it is asked to stop. Graceless on purpose: a request that reaches a pod which is going fails, so that a
-//! test counts it.
+//! It listens on every declared port from the moment the pod becomes Ready, and closes all connections as soon as it is
+//! stopped. It deliberately has no graceful shutdown, so that a request to a terminating pod fails and is counted.
 
 use bytes::Bytes;
 use http::{Request, Response, header};
@@ -17,7 +16,7 @@ use tokio::task::JoinSet;
 use super::container::Playing;
 use super::status::Ended;
 
-/// What a container that declares no port listens on.
+/// The port used if the container declares none.
 const DEFAULT_PORT: u16 = 8080;
 
 pub(super) async fn run(playing: &Playing) -> Ended {
@@ -33,7 +32,7 @@ pub(super) async fn run(playing: &Playing) -> Ended {
     };
     playing.ready(true);
     let ended = end.await;
-    // Waiting for the tasks' end closes the sockets before anybody is told that the container has ended.
+    // Wait for the tasks, so that the sockets are closed before the container is reported as terminated.
     servers.shutdown().await;
     ended
 }
@@ -54,7 +53,7 @@ fn listen(playing: &Playing) -> anyhow::Result<JoinSet<()>> {
 }
 
 async fn serve(listener: TcpListener, answer: Bytes) {
-    // Owned by this task, so that its end closes the connections too.
+    // This task owns the connections, so aborting it closes them.
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {

@@ -42,7 +42,7 @@ fn what_is_no_service_is_reached_itself_and_what_has_no_endpoints_not_at_all() {
         ("10.7.3.4:80", Ok("127.7.3.4:80")),
         ("127.0.0.1:9", Ok("127.0.0.1:9")),
         ("10.251.0.9:80", Err("no ready endpoints of Service ns/hook")),
-        ("hook.ns.svc:443", Err("hook.ns.svc:443 is no IPv4 address with a port")),
+        ("hook.ns.svc:443", Err("hook.ns.svc:443 is not an IPv4 address with a port")),
     ] {
         let reached = routes.route(target).map(|address| address.to_string());
         let reached = reached.map_err(|unroutable| unroutable.to_string());

@@ -1,4 +1,4 @@
-//! Breaks things while drains go on, as the plan says, and remembers when what was broken.
+//! Injects the planned faults during drains, and records the time window of each.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,15 +12,15 @@ use super::plan::{Fault, Kind};
 use crate::clock;
 use crate::world::{Belay, Cluster, Paused, PodInfo, eventually};
 
-/// How long Belay may take to be whole again: a lease runs out, a program is started again after a pause that grows to
-/// ten seconds, caches fill, and the machine has other work.
+/// Timeout for Belay to recover. It covers Lease expiry, a restart backoff of up to ten seconds, cache sync and a busy
+/// machine.
 const WHOLE_WITHIN: Duration = Duration::from_mins(3);
 
-/// What breaks things.
+/// The fault injector.
 pub(super) struct Chaos {
     cluster: Cluster,
     belay: Belay,
-    /// Held by those who cannot do without the API server: it is killed only while nobody holds it.
+    /// Read-locked by tasks that need the API server. The API server is killed only under the write lock.
     pub(super) quiet: Arc<RwLock<()>>,
     windows: Mutex<Vec<Window>>,
 }
@@ -31,17 +31,17 @@ impl Chaos {
         Self { cluster, belay, quiet: Arc::default(), windows: Mutex::default() }
     }
 
-    /// The faults so far, each until all was whole again. One that lasts still ends now.
+    /// Returns the window of each fault so far, from injection to recovery. An ongoing fault's window is open-ended.
     pub(super) fn windows(&self) -> Vec<Window> {
         self.windows.lock().clone()
     }
 
-    /// Does one fault, and waits until all is whole again.
+    /// Injects one fault and waits for recovery.
     ///
     /// # Errors
-    /// When what was to be broken is not there, or does not come back.
+    /// If the fault's target does not exist or does not recover.
     pub(super) async fn strike(&self, fault: &Fault) -> anyhow::Result<()> {
-        // By the plan, in seconds of which it draws the number: nothing is awaited.
+        // This is a random delay from the plan, not a wait for a condition.
         tokio::time::sleep(fault.after).await;
         let calm = match fault.kind {
             Kind::ApiServer(_) | Kind::ApiServerAndLeader(_) => Some(self.quiet.clone().write_owned().await),
@@ -58,7 +58,7 @@ impl Chaos {
     fn begin(&self, api_server: bool) -> usize {
         let mut windows = self.windows.lock();
         let from = clock::now();
-        // Until it is known when it ends, it lasts.
+        // The window is open-ended until recovery.
         windows.push(Window { from, to: jiff::Timestamp::MAX, api_server });
         windows.len() - 1
     }
@@ -74,11 +74,11 @@ impl Chaos {
             }
             Kind::LeaderLost => self.belay.lose(&self.leader().await?).await,
             Kind::LeaderPaused(pause) => {
-                // One that has just lost its lease by itself starts again, and has no process for a moment.
+                // A replica that has just lost its Lease restarts, and briefly has no process.
                 let paused =
                     eventually("a leader is stopped", WHOLE_WITHIN, async || Paused::stop(&self.belay.leader().await?))
                         .await?;
-                // For as long as the plan says: longer than the lease.
+                // The planned pause is longer than the lease duration.
                 tokio::time::sleep(pause).await;
                 drop(paused);
                 Ok(())
@@ -107,13 +107,13 @@ impl Chaos {
         pods.iter().try_for_each(|pod| self.belay.kill(pod))
     }
 
-    /// A killed replica reads as Ready until its node says otherwise. Were that taken for whole, the next fault could
-    /// hit the other replica, and one fault of the plan would be another: both away.
+    /// Waits until a killed replica has restarted. It still appears Ready until its node reports the crash. Treating
+    /// that as recovered would let the next fault hit the other replica, which would be an unplanned outage of both.
     async fn back(&self, killed: &PodInfo) -> anyhow::Result<()> {
         eventually("the replica is back", WHOLE_WITHIN, async || {
             let replicas = self.belay.webhook_pods().await?;
             let is_away = |pod: &PodInfo| pod.uid == killed.uid && (pod.restarts() <= killed.restarts() || !pod.ready);
-            ensure!(!replicas.iter().any(is_away), "{} has not been started again", killed.name);
+            ensure!(!replicas.iter().any(is_away), "{} has not restarted", killed.name);
             Ok(())
         })
         .await?;
@@ -130,15 +130,15 @@ impl Chaos {
     }
 
     async fn leader(&self) -> anyhow::Result<PodInfo> {
-        eventually("somebody leads", WHOLE_WITHIN, async || self.belay.leader().await).await
+        eventually("a leader", WHOLE_WITHIN, async || self.belay.leader().await).await
     }
 
-    /// Who leads after this one was killed: another replica, or the same one, where it was back before its lease ran out.
+    /// Waits for the next leader after a kill. It can be the same pod, if that restarted before its Lease expired.
     async fn leader_after(&self, killed: &PodInfo) -> anyhow::Result<PodInfo> {
-        eventually("somebody leads again", WHOLE_WITHIN, async || {
+        eventually("a new leader", WHOLE_WITHIN, async || {
             let leader = self.belay.leader().await?;
             let is_back = leader.uid != killed.uid || leader.restarts() > killed.restarts();
-            ensure!(is_back, "{} has not been started again", killed.name);
+            ensure!(is_back, "{} has not restarted", killed.name);
             Ok(leader)
         })
         .await

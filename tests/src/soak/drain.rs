@@ -1,4 +1,4 @@
-//! One drain, from its first try to its success: begun again as a person or a tool does it where a try ended early.
+//! Runs one drain until it succeeds, retrying failed attempts as a user or tool would.
 
 use std::time::Duration;
 
@@ -7,43 +7,43 @@ use tokio::time::Instant;
 
 use crate::world::Namespace;
 
-/// What each try is given, as many tools give it (the AWS Node Termination Handler two minutes).
+/// kubectl's timeout per attempt. It matches common tools, such as the AWS Node Termination Handler.
 const TIMEOUT: &str = "--timeout=120s";
 
-/// How long one try may be about it, its timeout and what comes after it included.
+/// Time limit for one attempt, including kubectl's timeout and its exit.
 const TRY_WITHIN: Duration = Duration::from_mins(4);
 
-/// When a drain that does not succeed is given up. Deadlines of ten minutes hold back longer; here nothing takes so long.
+/// Time limit for all attempts. A ten-minute hold deadline would exceed it, but no soak handover takes that long.
 const DRAINED_WITHIN: Duration = Duration::from_mins(8);
 
-/// A tool that was refused by an error does not try again at once.
+/// Delay between attempts, because real tools do not retry immediately after an error.
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// Why a try ended early.
+/// The reason a drain attempt failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Early {
-    /// The API server was away, or has just come.
+    /// The API server was unavailable or had just started.
     ApiServer,
-    /// No webhook replica answered it.
+    /// No webhook replica responded.
     Replica,
-    /// It took longer than it was given.
+    /// The attempt timed out.
     TimedOut,
-    /// Something else, which it says.
+    /// Any other error.
     Other,
 }
 
 impl Early {
-    /// What a table counts it as.
+    /// Returns the label for the results table.
     pub(super) fn word(self) -> &'static str {
         match self {
-            Self::ApiServer => "since the API server was away",
-            Self::Replica => "since no replica answered the API server",
-            Self::TimedOut => "since two minutes had passed",
+            Self::ApiServer => "because the API server was unavailable",
+            Self::Replica => "because no webhook replica responded",
+            Self::TimedOut => "because of the two-minute timeout",
             Self::Other => "for other reasons",
         }
     }
 
-    /// From what kubectl said.
+    /// Classifies kubectl's output.
     fn of(text: &str) -> Self {
         let says = |words: &[&str]| words.iter().any(|word| text.contains(word));
         if says(&["failed calling webhook"]) {
@@ -58,7 +58,7 @@ impl Early {
     }
 }
 
-/// What kubectl says when the API server is away, about to end, or has just come and knows nothing yet.
+/// Fragments of kubectl's errors when the API server is down, shutting down or still starting.
 const AWAY: [&str; 10] = [
     "connection refused",
     "was refused",
@@ -72,21 +72,21 @@ const AWAY: [&str; 10] = [
     "is forbidden",
 ];
 
-/// What became of a drain.
+/// The result of a successful drain.
 pub(super) struct Drained {
     pub(super) took: Duration,
     pub(super) early: Vec<Early>,
 }
 
-/// Drains a node of the pods that a selector matches.
+/// Drains the pods that match a selector from a node.
 ///
 /// # Errors
-/// When it has not succeeded after eight minutes, with what kubectl said the last time.
+/// If the drain has not succeeded after eight minutes. The error includes kubectl's last output.
 pub(super) async fn drain(ns: &Namespace, node: &str, pods: &str, tell: &dyn Fn(&str)) -> anyhow::Result<Drained> {
     let began = Instant::now();
     let mut early = Vec::new();
     loop {
-        // The busy pods of a soak belong to nobody.
+        // `--force` is needed because the soak's busy pods have no owner.
         let exit =
             ns.drain(node, &[TIMEOUT, "--force", &format!("--pod-selector={pods}")]).await?.exit(TRY_WITHIN).await?;
         if exit.success() {
@@ -94,7 +94,7 @@ pub(super) async fn drain(ns: &Namespace, node: &str, pods: &str, tell: &dyn Fn(
         }
         let why = Early::of(&exit.text());
         if why == Early::Other {
-            tell(&format!("a drain ended early, not for a fault that is known here: {exit}"));
+            tell(&format!("a drain attempt failed for an unexpected reason: {exit}"));
         }
         early.push(why);
         if began.elapsed() > DRAINED_WITHIN {

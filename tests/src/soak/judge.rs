@@ -1,7 +1,7 @@
-//! Whether a scene went as promised, from what the API server recorded: its audit log, the holds, the records on what
-//! Belay changed, and when faults were.
+//! Checks a scene's invariants against the audit log, the EvictionHolds, Belay's records on Deployments, and the fault
+//! windows.
 //!
-//! Pure, so that it is known to find what it looks for.
+//! The checks are pure, so unit tests can show that they detect each violation.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -12,12 +12,11 @@ use serde_json::Value;
 use crate::audit::Write;
 use crate::world::USERS;
 
-/// Times in Kubernetes objects are whole seconds, cut off: a deadline is up to a second later than it is written.
+/// Kubernetes truncates times to seconds, so a deadline can be up to a second later than its stored value.
 const CUT_OFF: SignedDuration = SignedDuration::from_secs(1);
 
-/// How long after its deadline a hold may be open in its object while a controller leads, beside the faults in between:
-/// the leader wakes at the deadline, and this machine does other things too. That no eviction is refused then is judged
-/// to the second.
+/// How long an EvictionHold may remain unreleased after its deadline, excluding fault windows. The leader wakes at the
+/// deadline, but the machine may be busy. Denials after the deadline are checked separately, to the second.
 const WRITTEN_WITHIN: SignedDuration = SignedDuration::from_secs(15);
 
 /// The audit log has the time at which a write of endpoints arrived. Until it is stored and a watch has brought it to the
@@ -28,7 +27,7 @@ const ENDPOINTS_SEEN_WITHIN: SignedDuration = SignedDuration::from_secs(2);
 /// when it reconnects.
 const WATCH_EVENT_IN_FLIGHT: SignedDuration = SignedDuration::from_millis(500);
 
-/// What must be 0.
+/// An invariant, named after the violation that must never occur.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Law {
     LostRequest,
@@ -67,24 +66,24 @@ impl fmt::Display for Law {
             Self::DoubleRestart => "double restarts",
             Self::PastDeadline => "holds past their deadline",
             Self::BelowFloor => "workloads with fewer pods available than before",
-            Self::JobLost => "busy pods evicted before their job's end",
+            Self::JobLost => "busy pods evicted before their job finished",
             Self::Leftover => "surges, replicas, costs and records left behind",
             Self::HoldOpen => "holds left open",
-            Self::Untold => "holds that did not say what was in their way",
-            Self::Unended => "drains, workloads or parts of Belay that did not come to their end",
-            Self::FailedOpen => "evictions passed unasked",
-            Self::WriteAtRest => "API writes at rest",
+            Self::Untold => "holds that did not report what blocked them",
+            Self::Unended => "drains or rollouts that did not finish, or faults without recovery",
+            Self::FailedOpen => "evictions that failed open",
+            Self::WriteAtRest => "API writes in steady state",
         })
     }
 }
 
-/// Something that must not be.
+/// A violation of an invariant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Finding {
     pub(super) law: Law,
-    /// How often.
+    /// Number of occurrences.
     pub(super) times: u64,
-    /// The pod or Deployment whose history tells more.
+    /// The affected pod or Deployment, whose history is printed.
     pub(super) about: String,
     pub(super) what: String,
 }
@@ -95,27 +94,27 @@ impl Finding {
     }
 }
 
-/// A time in which something was broken, until all was whole again.
+/// The time from a fault's injection to full recovery.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Window {
     pub(super) from: Timestamp,
     pub(super) to: Timestamp,
-    /// Whether the API server and the controllers beside it were away.
+    /// Whether the fault took down the API server, controller-manager and scheduler.
     pub(super) api_server: bool,
 }
 
-/// What a hold says.
+/// The fields of an EvictionHold that the checks use.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Hold {
     pub(super) victim: String,
-    /// The earliest that it names.
+    /// The earlier of the deadlines in the spec and the status.
     pub(super) deadline: Timestamp,
     pub(super) released: Option<Timestamp>,
     pub(super) completed: bool,
 }
 
 impl Hold {
-    /// Reads an EvictionHold. `None` where it has no deadline, which its schema does not allow.
+    /// Parses an EvictionHold. Returns `None` if it has no deadline, which the schema does not allow.
     pub(super) fn read(object: &Value) -> Option<Self> {
         let time = |value: &Value| value.as_str().and_then(|text| text.parse::<Timestamp>().ok());
         let (spec, status) = (&object["spec"], &object["status"]);
@@ -129,11 +128,11 @@ impl Hold {
     }
 }
 
-/// A change of a pod template, by its record. Belay may make each once.
+/// A pod template change, identified by its restart record. Belay must make each change at most once.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Change {
     victim: String,
-    /// When its drain began.
+    /// When the drain started.
     drain: String,
     second_try: bool,
     put_back: bool,
@@ -151,15 +150,16 @@ impl Change {
     }
 }
 
-/// The records of restarts on a Deployment, or in a patch of one, oldest first.
+/// Returns the restart records in a Deployment or a Deployment patch, oldest first.
 fn records(deployment: &Value) -> Vec<Value> {
     let text = deployment["metadata"]["annotations"]["belay.dev/handovers"].as_str();
     text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
 }
 
-/// Victims for whom there was more than one restart in a drain, but for one after an undo: by
-/// what the API server wrote down and by the Deployments, as they are
-/// in the end: a write that was under way when the API server was killed is done, and not in its log.
+/// Finds pods that caused more than one restart in a drain, except for one retry after an undo.
+///
+/// Checks the final Deployments as well as the audit log, because a write that is in flight when the API server is
+/// killed can be stored without being logged.
 pub(super) fn double_restarts(writes: &[Write], deployments: &[Value]) -> Vec<Finding> {
     deployments.iter().filter_map(|deployment| double_restart(writes, deployment)).collect()
 }
@@ -168,7 +168,7 @@ fn double_restart(writes: &[Write], deployment: &Value) -> Option<Finding> {
     let name = deployment["metadata"]["name"].as_str().unwrap_or_default();
     let of_it = writes.iter().filter(|write| write.resource == "deployments" && write.name == name && succeeded(write));
     let (ours, others): (Vec<_>, Vec<_>) = of_it.partition(|write| write.user.starts_with(USERS));
-    // Nothing else in a soak is a JSON Patch.
+    // `kubectl rollout undo` sends the only JSON Patches in a soak.
     let undos = others.iter().filter(|write| write.body.is_array()).count();
     let mut changes = BTreeSet::new();
     for change in ours.iter().filter_map(|write| records(&write.body).last().map(Change::of)) {
@@ -176,14 +176,14 @@ fn double_restart(writes: &[Write], deployment: &Value) -> Option<Finding> {
             return Some(Finding::of(
                 Law::DoubleRestart,
                 &change.victim,
-                format!("Deployment {name}: twice {change:?}"),
+                format!("Deployment {name}: the same change was made twice: {change:?}"),
             ));
         }
     }
     for kept in records(deployment).iter().map(Change::of) {
         changes.extend([Change { put_back: false, ..kept.clone() }, kept]);
     }
-    // Each change of a template to another one is a revision.
+    // Each template change increments the revision.
     let revision = deployment["metadata"]["annotations"]["deployment.kubernetes.io/revision"].as_str();
     let made = revision.and_then(|text| text.parse::<usize>().ok()).unwrap_or(1).saturating_sub(1);
     let second_tries = changes.iter().filter(|change| change.second_try && !change.put_back).count();
@@ -191,7 +191,7 @@ fn double_restart(writes: &[Write], deployment: &Value) -> Option<Finding> {
     (made > changes.len() + undos || second_tries > undos).then(|| Finding::of(Law::DoubleRestart, name, what()))
 }
 
-/// Evictions that were refused after their deadline, and holds that were open after it.
+/// Finds evictions that were denied, and holds that remained open, after their deadline.
 pub(super) fn past_deadline(writes: &[Write], holds: &[Hold], faults: &[Window], now: Timestamp) -> Vec<Finding> {
     let mut findings = Vec::new();
     for hold in holds {
@@ -200,7 +200,7 @@ pub(super) fn past_deadline(writes: &[Write], holds: &[Hold], faults: &[Window],
         });
         let late: Vec<_> = refused.filter(|write| write.at > hold.deadline + CUT_OFF).map(|write| write.at).collect();
         if let Some(first) = late.first() {
-            let what = format!("refused {} times after {}, first at {first}", late.len(), hold.deadline);
+            let what = format!("denied {} times after {}, first at {first}", late.len(), hold.deadline);
             findings.push(Finding::of(Law::PastDeadline, &hold.victim, what));
         }
         let released = hold.released.unwrap_or(now);
@@ -214,13 +214,13 @@ pub(super) fn past_deadline(writes: &[Write], holds: &[Hold], faults: &[Window],
     findings
 }
 
-/// How much of a time something was broken.
+/// Returns how much of an interval is covered by fault windows.
 fn overlap(faults: &[Window], from: Timestamp, to: Timestamp) -> SignedDuration {
     let parts = faults.iter().map(|fault| fault.to.min(to).duration_since(fault.from.max(from)));
     parts.filter(SignedDuration::is_positive).fold(SignedDuration::ZERO, |sum, part| sum + part)
 }
 
-/// Busy pods that were let go before somebody said that they have done their work. `jobs` are their names.
+/// Finds busy pods that were evicted before the test marked their job as finished. `jobs` lists the pods' names.
 pub(super) fn lost_jobs(writes: &[Write], jobs: &[String]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for job in jobs {
@@ -230,17 +230,22 @@ pub(super) fn lost_jobs(writes: &[Write], jobs: &[String]) -> Vec<Finding> {
         });
         let Some(evicted) = evicted else { continue };
         if !changes.any(|change| succeeded(change) && change.at <= evicted.at) {
-            let what = format!("evicted at {} by {}, at work", evicted.at, evicted.user);
+            let what = format!("evicted at {} by {} while busy", evicted.at, evicted.user);
             findings.push(Finding::of(Law::JobLost, job, what));
         }
     }
     findings
 }
 
-/// Whether a request that failed at a pod is Kubernetes' loss and not Belay's: the pod had been asked to go, since then
-/// no write of its Service's endpoints can have reached the proxy, and the control plane that writes them died meanwhile, or
-/// was not back yet: an API server evicts seconds before a controller manager has its lease and its caches again. The
-/// pod's replacement serves, which is judged apart, and the client was not told of it.
+/// Returns whether a failed request was caused by stale endpoints in Kubernetes and not by Belay. All of these must
+/// hold:
+///
+/// - The pod had been evicted or deleted.
+/// - No later EndpointSlice write for its Service can have reached the proxy.
+/// - The control plane was killed in the meantime, or had not fully recovered. An API server accepts evictions seconds
+///   before the controller-manager has its Lease and caches again.
+///
+/// The client then did not know about the replacement pod, whose availability is checked separately.
 pub(super) fn is_of_endpoints(
     writes: &[Write],
     faults: &[Window],
@@ -268,7 +273,7 @@ pub(super) fn is_of_endpoints(
     faults.iter().any(|fault| fault.api_server && fault.from < failed && was_away(fault)) && !told
 }
 
-/// Evictions: how many were asked for, and how many of them were refused, by Belay and because no replica answered.
+/// Counts of eviction requests: total, held by Belay, failed because no replica responded, and allowed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Evictions {
     pub(super) asked: u64,
@@ -277,7 +282,7 @@ pub(super) struct Evictions {
     pub(super) passed: u64,
 }
 
-/// Counts them.
+/// Counts the eviction requests by result.
 pub(super) fn evictions(writes: &[Write]) -> Evictions {
     let mut count = Evictions::default();
     for write in writes.iter().filter(|write| is_eviction(write)) {
@@ -289,13 +294,13 @@ pub(super) fn evictions(writes: &[Write]) -> Evictions {
     count
 }
 
-/// Evictions that the API server let pass although none of its so many entries answered.
+/// Finds evictions that failed open because none of the `entries` webhook entries responded.
 pub(super) fn failed_open(writes: &[Write], entries: usize) -> Vec<Finding> {
     let open = writes.iter().filter(|write| is_eviction(write) && write.failed_open >= entries);
     open.map(|write| Finding::of(Law::FailedOpen, &write.name, format!("at {}, by {}", write.at, write.user))).collect()
 }
 
-/// Whether it was asked for the eviction of a pod, in earnest.
+/// Returns whether a write is an eviction request, excluding dry runs.
 fn is_eviction(write: &Write) -> bool {
     write.resource == "pods/eviction" && write.verb == "create" && !write.dry_run
 }

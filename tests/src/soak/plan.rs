@@ -1,53 +1,52 @@
-//! What a soak does, from its seed alone: the workloads of every scene, whom each drain is for, and the faults in between.
+//! Generates a soak's plan from its seed: each scene's workloads, each drain's target, and the faults.
 //!
-//! The plan is the same for the same seed on any machine. When things happen in it is not: that is the machine's.
+//! The same seed gives the same plan on any machine. The timing of events still depends on the machine.
 
 use std::fmt;
 use std::time::Duration;
 
 use belay_testing::chance::Chance;
 
-/// Drains on one set of workloads before they make room for new ones: enough that handovers follow each other on the
-/// same Deployment, and few enough that many kinds of workloads are met.
+/// Number of drains per set of workloads. It is high enough for consecutive handovers on the same Deployment, and low
+/// enough to cover many kinds of workloads.
 pub(super) const DRAINS_A_SCENE: usize = 5;
 
-/// Keeps the faults' numbers apart from the scenes', so that a longer plan has the same faults.
+/// Gives the faults a separate random sequence, so that a longer plan has the same faults.
 const OF_FAULTS: u64 = 0x000f_a017;
 
-/// Seconds that pods serve on after they were asked to go. Endpoints follow pods within a second or two; more, on a
-/// machine that is busy.
+/// Seconds that terminating pods keep serving. Endpoints lag behind pods by a second or two, or more on a busy machine.
 const PRE_STOP: [i64; 4] = [4, 5, 6, 7];
 
 /// Milliseconds that pods take to become Ready.
 const READY: [u64; 5] = [300, 1000, 2000, 3500, 6000];
 
-/// Seconds of work that a busy pod has before it.
+/// Seconds that a busy pod's job runs.
 const JOBS: [u64; 4] = [2, 4, 7, 11];
 
-/// Seconds that the API server is away.
+/// Seconds that the API server is down.
 const AWAY: [u64; 4] = [0, 2, 5, 9];
 
-/// Seconds of a pause that outlasts the lease of the leader.
+/// Seconds that the leader is paused. All values exceed its lease duration.
 const PAUSES: [u64; 3] = [7, 9, 12];
 
 /// Seconds from one fault's end to the next fault.
 const BETWEEN: [u64; 5] = [1, 3, 5, 8, 12];
 
-/// One namespace's workloads, and the drains that they go through.
+/// One namespace's workloads and their drains.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Scene {
-    /// Which one, from 1.
+    /// The scene's number, starting at 1.
     pub(super) number: usize,
-    /// The Deployment of one replica, handed over by a restart.
+    /// The one-replica Deployment, which uses a Restart handover.
     pub(super) single: Pods,
-    /// The Deployment of two or three, handed over by a replica more.
+    /// The Deployment with two or three replicas, which uses a Scale handover.
     pub(super) set: Pods,
-    /// Whether there is one that never makes its deadline.
+    /// Whether the scene has a Deployment whose replacement pod always misses the deadline.
     pub(super) late: bool,
     pub(super) drains: Vec<Drain>,
 }
 
-/// What the pods of a Deployment are like.
+/// The replica count and pod timing of a Deployment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Pods {
     pub(super) replicas: usize,
@@ -55,23 +54,23 @@ pub(super) struct Pods {
     pub(super) pre_stop: i64,
 }
 
-/// One drain: of a node with a pod of the target.
+/// One drain of a node that runs a pod of the target.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Drain {
     pub(super) target: Target,
-    /// Chooses among the target's pods.
+    /// Index of the pod among the target's pods.
     pub(super) pick: usize,
-    /// How long a busy pod works on.
+    /// How long a busy pod's job continues.
     pub(super) job: Duration,
     pub(super) setback: Option<Setback>,
 }
 
-/// What goes wrong in a drain.
+/// A problem that is injected into a drain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Setback {
-    /// There is no room, the drainer gives up, and comes back at once.
+    /// There is no capacity, and the eviction client gives up and retries immediately.
     GivenUp,
-    /// The same, and it comes back after `abandonAfter`.
+    /// Like `GivenUp`, but the client retries after `abandonAfter`.
     Abandoned,
     Undo,
     Pause,
@@ -80,20 +79,20 @@ pub(super) enum Setback {
 }
 
 impl Setback {
-    /// What a table counts it as.
+    /// Returns the label for the results table.
     pub(super) fn word(self) -> &'static str {
         match self {
-            Self::GivenUp => "given up, and begun again at once",
-            Self::Abandoned => "given up, and begun again after `abandonAfter`",
-            Self::Undo => "`rollout undo` in mid-handover",
-            Self::Pause => "`rollout pause` in mid-handover",
+            Self::GivenUp => "drain canceled and retried immediately",
+            Self::Abandoned => "drain canceled and retried after `abandonAfter`",
+            Self::Undo => "`rollout undo` during the handover",
+            Self::Pause => "`rollout pause` during the handover",
             Self::Quota => "a quota that allows no replacement",
-            Self::Refused => "a restart that the API server refuses",
+            Self::Refused => "a restart that the API server rejects",
         }
     }
 }
 
-/// Whom a drain is for. Whoever else is on the node goes too.
+/// The workload whose node is drained. Other pods on that node are evicted too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Target {
     Single,
@@ -110,52 +109,52 @@ impl Target {
 impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Single => "for a single pod",
-            Self::Set => "for one of two or three",
-            Self::Busy => "for a busy pod",
-            Self::Late => "for one whose replacement comes too late",
-            Self::Blocked => "for one that can have no replacement",
+            Self::Single => "of a single-replica pod",
+            Self::Set => "of one of two or three replicas",
+            Self::Busy => "of a busy pod",
+            Self::Late => "of a pod whose replacement misses the deadline",
+            Self::Blocked => "of a pod whose replacement cannot be created",
         })
     }
 }
 
-/// A fault.
+/// A planned fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Fault {
-    /// From the end of the one before to this one.
+    /// Delay after recovery from the previous fault.
     pub(super) after: Duration,
     pub(super) kind: Kind,
 }
 
-/// What is broken. "Killed" is by SIGKILL; the node agent starts a killed program again, as a kubelet does.
+/// The kind of fault. Processes are killed with SIGKILL, and the node agent restarts them as a kubelet would.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// The leading controller is killed.
+    /// The leader is killed.
     Leader,
-    /// It is killed, and so is the next one as soon as it leads.
+    /// The leader is killed, and so is the next leader as soon as it is elected.
     LeaderTwice,
-    /// Its pod is gone with its machine: nothing is given up in order.
+    /// The leader's machine is lost, so it does not release its Lease.
     LeaderLost,
-    /// It is stopped for longer than its lease, and goes on.
+    /// The leader is suspended for longer than its lease duration, then resumed.
     LeaderPaused(Duration),
     /// One webhook replica is killed.
     Replica,
-    /// Both are killed at once.
+    /// Both webhook replicas are killed at the same time.
     Replicas,
-    /// All of Belay is killed at once.
+    /// All of Belay's pods are killed at the same time.
     Everything,
-    /// The API server is killed, with the controllers and the scheduler beside it, and comes back so much later.
+    /// The API server, controller-manager and scheduler are killed, and restarted after this delay.
     ApiServer(Duration),
-    /// The same, and the leader is killed while it is away.
+    /// Like `ApiServer`, and the leader is killed during the outage.
     ApiServerAndLeader(Duration),
 }
 
 impl Kind {
-    /// What a table counts it as.
+    /// Returns the label for the results table.
     pub(super) fn word(self) -> &'static str {
         match self {
             Self::Leader => "leader killed",
-            Self::LeaderTwice => "leader killed, and its successor",
+            Self::LeaderTwice => "two consecutive leaders killed",
             Self::LeaderLost => "leader's machine lost",
             Self::LeaderPaused(_) => "leader paused past its lease",
             Self::Replica => "webhook replica killed",
@@ -167,7 +166,7 @@ impl Kind {
     }
 }
 
-/// The scenes of so many drains.
+/// Generates the scenes for this number of drains.
 pub(super) fn scenes(seed: u64, drains: usize) -> Vec<Scene> {
     let mut chance = Chance::of_seed(seed);
     let count = drains.div_ceil(DRAINS_A_SCENE);
@@ -197,10 +196,10 @@ fn drain(scene: usize, turn: usize, late: bool, chance: &mut Chance) -> Drain {
         4..8 => Target::Set,
         _ => Target::Busy,
     };
-    // Once in a scene, and early, so that what it leaves behind is met by the drains after it.
+    // Once per scene, and early, so that later drains encounter anything it leaves behind.
     let target = if late && turn == 1 { Target::Late } else { target };
     let (target, setback) = match (target, chance.below(20)) {
-        // It takes minutes, which a short soak does not have.
+        // This setback takes minutes, so short soaks omit it.
         (Target::Single | Target::Set, _) if turn == 0 && scene % 20 == 5 => (target, Some(Setback::Abandoned)),
         (Target::Single | Target::Set, 0..2) => (target, Some(Setback::GivenUp)),
         (Target::Single, 2..5) => (target, Some(Setback::Undo)),
@@ -212,7 +211,7 @@ fn drain(scene: usize, turn: usize, late: bool, chance: &mut Chance) -> Drain {
     Drain { target, setback, pick: chance.below(6), job: Duration::from_secs(chance.of(&JOBS)) }
 }
 
-/// The faults, without end.
+/// An infinite sequence of faults.
 #[derive(Debug)]
 pub(super) struct Faults(Chance);
 

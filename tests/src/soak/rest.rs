@@ -1,4 +1,4 @@
-//! What Belay costs when nothing happens: its memory, and what it writes.
+//! Measures Belay's memory use and API writes in steady state.
 
 use std::time::Duration;
 
@@ -9,16 +9,16 @@ use super::judge::{Finding, Law};
 use crate::audit::{self, Write};
 use crate::world::{Belay, Cluster, USERS, eventually, resident};
 
-/// Without a write for so long it is at rest: what is written after a change (Events, a status) comes within seconds.
+/// Time without writes that counts as steady state. Events and status updates follow a change within seconds.
 const QUIET: Duration = Duration::from_secs(8);
 
-/// How long it may take to come to rest.
+/// Timeout for reaching steady state.
 const QUIET_WITHIN: Duration = Duration::from_mins(3);
 
-/// How long it is watched at rest.
+/// How long the steady state is observed.
 const WATCHED: Duration = Duration::from_secs(20);
 
-/// Bytes in use by each component, the larger of its replicas.
+/// Returns each component's resident memory in bytes, as the maximum over its replicas.
 pub(super) async fn memory(belay: &Belay) -> anyhow::Result<Vec<(String, u64)>> {
     let mut components = Vec::new();
     for (name, pods) in [("webhook", belay.webhook_pods().await?), ("controller", belay.controller_pods().await?)] {
@@ -31,13 +31,13 @@ pub(super) async fn memory(belay: &Belay) -> anyhow::Result<Vec<(String, u64)>> 
     Ok(components)
 }
 
-/// Waits until Belay writes nothing any more, and watches that it stays so.
+/// Waits until Belay stops writing, then reports any further write.
 pub(super) async fn writes(cluster: &Cluster) -> anyhow::Result<Vec<Finding>> {
     let log = cluster.control_plane().audit_log();
     let mut offset = std::fs::metadata(&log)?.len();
     let mut last = Instant::now();
     let mut newest = None;
-    let settled = eventually("Belay is at rest", QUIET_WITHIN, async || {
+    let settled = eventually("Belay to stop writing", QUIET_WITHIN, async || {
         let (own, end) = own_writes(&log, offset)?;
         offset = end;
         if let Some(write) = own.into_iter().next_back() {
@@ -49,13 +49,13 @@ pub(super) async fn writes(cluster: &Cluster) -> anyhow::Result<Vec<Finding>> {
     if let Err(error) = settled.await {
         return Ok(vec![Finding::of(Law::WriteAtRest, "belay", format!("{error:#}"))]);
     }
-    // Nothing is awaited: that nothing comes is what is looked for.
+    // This is a fixed sleep because the check is for the absence of writes.
     tokio::time::sleep(WATCHED).await;
     let (own, _) = own_writes(&log, offset)?;
     Ok(own.iter().map(|write| Finding::of(Law::WriteAtRest, &write.name, format!("{write:?}"))).collect())
 }
 
-/// What Belay wrote behind this place in the log. The lease of the leader is renewed every few seconds, whatever happens.
+/// Returns Belay's writes after this log offset. Ignores Leases, which the leader renews every few seconds.
 fn own_writes(log: &std::path::Path, offset: u64) -> anyhow::Result<(Vec<Write>, u64)> {
     let (mut writes, end) = audit::writes_since(log, offset, USERS)?;
     writes.retain(|write| write.resource != "leases");

@@ -1,4 +1,4 @@
-//! One set of workloads in a namespace of its own: made, drained again and again, judged, and taken away.
+//! A scene: one set of workloads in a dedicated namespace, which is created, drained repeatedly, checked and deleted.
 
 use std::time::Duration;
 
@@ -18,22 +18,22 @@ use crate::clock;
 use crate::load::{Load, Served};
 use crate::world::{Belay, Cluster, Namespace, PodInfo, Web, Workload, policy};
 
-/// Nodes of a scene: one may be cordoned, and there is one more than the largest set has pods.
+/// Nodes per scene: one more than the largest Deployment has pods, because one node can be cordoned.
 const NODES: usize = 4;
 
-/// Requests a second to each Service.
+/// Requests per second to each Service.
 const RATE: u32 = 20;
 
-/// For what is ready within seconds on an idle machine.
+/// Timeout for setup steps, which take seconds on an idle machine.
 const SET_WITHIN: Duration = Duration::from_mins(2);
 
-/// For workloads to be at rest after a drain, whatever is broken meanwhile.
+/// Timeout for workloads to settle after a drain, including any faults.
 const REST_WITHIN: Duration = Duration::from_mins(4);
 
-/// For the API server to answer again: it is away for some seconds, and takes as long to start.
+/// Timeout for the API server to respond again. An outage and the following start each take several seconds.
 const ANSWER_WITHIN: Duration = Duration::from_mins(2);
 
-/// The label by which a pod is governed by the soak's busy rule, and the one that says what it does.
+/// The label that the soak's busy rule selects, and the label that shows whether the pod is working.
 pub(super) const RULE: &str = "soak.belay.dev/worker";
 pub(super) const DOING: &str = "doing";
 
@@ -43,39 +43,39 @@ const SET: &str = "set";
 const LATE: &str = "late";
 const BLOCKED: &str = "blocked";
 
-/// Seconds that the blocked one is held: between two faults a leader gets to say why.
+/// Hold deadline of the blocked Deployment, in seconds. It gives a leader time between faults to report the reason.
 const BLOCKED_DEADLINE: u32 = 60;
 
-/// Seconds that the replacement of the late one has, and how long it takes.
+/// Hold deadline of the late Deployment, in seconds, and the time its replacement pod takes to become Ready.
 const LATE_DEADLINE: u32 = 9;
 const LATE_READY: Duration = Duration::from_secs(25);
 
-/// A Deployment that is asked for answers all the time, and its pods counted.
+/// A Deployment that receives constant load and whose available pods are counted.
 struct Watched {
     web: Workload,
     replicas: usize,
     load: Load,
-    /// When the load began, by the clock that the API server has too.
+    /// When the load started, by the wall clock that the API server also uses.
     since: Timestamp,
     availability: Availability,
 }
 
-/// A scene that was set.
+/// A scene whose workloads exist.
 pub(super) struct Scene {
     pub(super) ns: Namespace,
     plan: plan::Scene,
     watched: Vec<Watched>,
-    /// Those that may be cut off at their deadline.
+    /// Workloads that may lose availability at their deadline.
     unwatched: Vec<Workload>,
     nodes: Vec<String>,
     findings: Vec<Finding>,
-    /// Where the audit log ended when it began.
+    /// Length of the audit log when the scene started.
     offset: u64,
     /// Names of busy pods.
     jobs: Vec<String>,
 }
 
-/// What a scene comes to.
+/// The results of a scene.
 #[derive(Default)]
 pub(super) struct Judged {
     pub(super) findings: Vec<Finding>,
@@ -86,8 +86,8 @@ pub(super) struct Judged {
 }
 
 impl Scene {
-    /// Makes the workloads, waits until they are available and protected, and begins to count. Needs the API server
-    /// all the while.
+    /// Creates the workloads, waits until they are available and protected, and starts monitoring. The API server must
+    /// stay available throughout.
     pub(super) async fn set(cluster: &Cluster, plan: plan::Scene) -> anyhow::Result<Self> {
         let offset = std::fs::metadata(cluster.control_plane().audit_log()).map_or(0, |log| log.len());
         let ns = cluster.namespace(&format!("soak-{}", plan.number)).await?;
@@ -117,12 +117,12 @@ impl Scene {
         Ok(Self { ns, plan, watched: counted, unwatched, nodes, findings: Vec::new(), offset, jobs: Vec::new() })
     }
 
-    /// The drains that it is for.
+    /// Returns the planned drains.
     pub(super) fn drains(&self) -> Vec<plan::Drain> {
         self.plan.drains.clone()
     }
 
-    /// Drains the node of a pod of the target, and waits until all is at rest again.
+    /// Drains the node of one of the target's pods, and waits until the workloads have settled.
     pub(super) async fn drain(
         &mut self,
         turn: usize,
@@ -136,7 +136,7 @@ impl Scene {
         if let Some(setback) = &setback {
             setback.before(chaos).await?;
         }
-        // A quota is the whole namespace's, and the others are to lose nothing.
+        // A quota applies to the whole namespace, so drain only the blocked Deployment to keep the others available.
         let pods = if plan.target == Target::Blocked { format!("app={BLOCKED}") } else { String::new() };
         let drained = async {
             let outcome = drain(&self.ns, &victim.node, &pods, tell).await;
@@ -146,7 +146,7 @@ impl Scene {
         };
         let works = async {
             if plan.target == Target::Busy {
-                // A job takes its time, by the plan.
+                // Simulates the job's planned duration.
                 tokio::time::sleep(plan.job).await;
                 self.answered("the job has ended", async || self.job_ends(&victim.name).await).await?;
             }
@@ -162,18 +162,18 @@ impl Scene {
         Ok(drained)
     }
 
-    /// The pod whose node is drained; a busy one is made.
+    /// Chooses the pod whose node is drained. Creates the pod if the target is a busy pod.
     async fn victim(&mut self, turn: usize, plan: &plan::Drain) -> anyhow::Result<PodInfo> {
         if plan.target == Target::Busy {
             let name = format!("worker-{turn}");
             self.jobs.push(name.clone());
-            return self.answered("a busy pod is there", async || self.worker(&name).await).await;
+            return self.answered("a busy pod is running", async || self.worker(&name).await).await;
         }
         let web = self.web(plan.target)?;
         let serving = self.answered("its pods serve", async || {
             let mut pods = web.pods().await?;
             pods.retain(|pod| pod.ready && !pod.terminating);
-            ensure!(!pods.is_empty(), "none does");
+            ensure!(!pods.is_empty(), "no pod is Ready");
             Ok(pods)
         });
         let mut serving = serving.await?;
@@ -204,33 +204,33 @@ impl Scene {
     async fn job_ends(&self, pod: &str) -> anyhow::Result<()> {
         let patch = Patch::Merge(json!({ "metadata": { "labels": { DOING: "nothing" } } }));
         match self.ns.api::<Pod>().patch(pod, &PatchParams::default(), &patch).await {
-            // Evicted before its job's end: judged in the end.
+            // The pod was evicted before its job finished. The final check reports this.
             Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
             other => Ok(other.map(drop)?),
         }
     }
 
-    /// Waits for something that only the API server's absence keeps from being done at once.
+    /// Retries an operation that can fail only while the API server is unavailable.
     async fn answered<T>(&self, what: &str, done: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
         self.ns.eventually(what, ANSWER_WITHIN, done).await
     }
 
-    /// Waits until the victim is gone and every Deployment is as it was: complete, its number of replicas restored, no
-    /// surge on it.
+    /// Waits until the evicted pod is gone and every Deployment has a complete rollout, its original replicas and no
+    /// surge.
     async fn at_rest(&self, victim: &PodInfo) -> anyhow::Result<()> {
         self.ns
-            .eventually("the workloads are at rest", REST_WITHIN, async || {
+            .eventually("the workloads have settled", REST_WITHIN, async || {
                 let pod = self.ns.api::<Pod>().get_opt(&victim.name).await?;
                 ensure!(
                     pod.is_none_or(|pod| pod.metadata.uid.as_ref() != Some(&victim.uid)),
-                    "{} is there",
+                    "{} still exists",
                     victim.name
                 );
                 for (web, replicas) in self.webs() {
                     let deployment = web.complete().await?;
                     ensure!(deployment.spec.replicas == i32::try_from(replicas).ok(), "{} is surged", web.name());
                     let surge = deployment.metadata.annotations.unwrap_or_default().contains_key("belay.dev/surge");
-                    ensure!(!surge, "the record of a surge stands on {}", web.name());
+                    ensure!(!surge, "{} still has the belay.dev/surge annotation", web.name());
                 }
                 Ok(())
             })
@@ -242,14 +242,14 @@ impl Scene {
         self.watched.iter().map(|one| (&one.web, one.replicas)).chain(unwatched)
     }
 
-    /// Ends the counting and judges. Needs the API server.
+    /// Stops monitoring and checks the invariants. The API server must be available.
     pub(super) async fn judged(&mut self, chaos: &Chaos, entries: usize) -> anyhow::Result<Judged> {
         let mut judged = Judged { findings: std::mem::take(&mut self.findings), ..Judged::default() };
         let ended = self.ns.eventually("every hold has ended", REST_WITHIN, async || {
             let holds = self.holds().await?;
             let open: Vec<&str> =
                 holds.iter().filter(|hold| !hold.completed).map(|hold| hold.victim.as_str()).collect();
-            ensure!(open.is_empty(), "those of {open:?} are open");
+            ensure!(open.is_empty(), "the holds of {open:?} are open");
             Ok(())
         });
         if let Err(error) = ended.await {
@@ -298,14 +298,14 @@ impl Scene {
         Ok(self.ns.holds().await?.iter().filter_map(Hold::read).collect())
     }
 
-    /// What handovers put on pods and Deployments, and do not need any more.
+    /// Finds annotations, labels and replicas that finished handovers left on pods and Deployments.
     async fn leftovers(&self) -> anyhow::Result<Vec<Finding>> {
         let mut findings = Vec::new();
         for pod in self.ns.pods("app").await? {
             let annotations = pod.pod.metadata.annotations.clone().unwrap_or_default();
             let keys = ["belay.dev/managed", "controller.kubernetes.io/pod-deletion-cost"];
             for key in keys.into_iter().filter(|key| annotations.contains_key(*key)) {
-                findings.push(Finding::of(Law::Leftover, &pod.name, format!("it carries {key}")));
+                findings.push(Finding::of(Law::Leftover, &pod.name, format!("the pod still has {key}")));
             }
         }
         for (web, replicas) in self.webs() {
@@ -320,11 +320,11 @@ impl Scene {
         Ok(findings)
     }
 
-    /// What is known of a pod or Deployment: what the API server was asked, the holds, and what Belay said.
+    /// Returns the history of a pod or Deployment: its audit log entries, its holds and Belay's log lines.
     pub(super) async fn history(&self, about: &str) -> String {
         let mut lines = vec![format!("---- the history of {about} in {}", self.ns.name())];
         let objects = self.ns.holds().await.unwrap_or_default();
-        // A victim may be known by its UID.
+        // `about` can also be a pod's UID.
         let known = objects.iter().find(|hold| hold["spec"]["victim"]["uid"] == *about);
         let name = known.and_then(|hold| hold["spec"]["victim"]["name"].as_str()).unwrap_or(about).to_owned();
         let of_it = |value: &str| value.contains(&name) || value.contains(about);
@@ -351,7 +351,7 @@ fn line_of(write: &crate::audit::Write) -> String {
     format!("{at} {user} {verb} {resource} {name} → {code} {message}{spec}")
 }
 
-/// The beginning of a long text.
+/// Truncates a long text.
 fn short(text: &str) -> String {
     const LENGTH: usize = 240;
     text.chars().take(LENGTH).collect()
@@ -362,7 +362,7 @@ fn described<'a>(ns: &'a Namespace, name: &str, pods: &Pods) -> Web<'a> {
     ns.web(name).replicas(replicas).ready_after(pods.ready_after).pre_stop(pods.pre_stop)
 }
 
-/// Creates a Deployment and its policy, and waits until it is available and protected, by each replica.
+/// Creates a Deployment and its policy, and waits until it is available and every webhook replica protects it.
 async fn protected(web: Web<'_>, spec: &str) -> anyhow::Result<Workload> {
     let ns = web.namespace();
     let web = web.create().await?;

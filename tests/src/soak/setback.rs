@@ -1,4 +1,4 @@
-//! What goes wrong before a drain gets through, and what is mended after it.
+//! Injects a setback before a drain, and removes it afterward.
 
 use std::time::Duration;
 
@@ -13,13 +13,13 @@ use super::judge::{Finding, Law};
 use super::plan::Setback;
 use crate::world::{FROZEN, Namespace, PodInfo, Workload};
 
-/// `abandonAfter` in a soak: as short as it may be.
+/// The soak's `abandonAfter`, which is the lowest allowed value.
 pub(super) const ABANDON_AFTER: Duration = Duration::from_secs(270);
 
-/// For one step of a handover, whatever is broken meanwhile.
+/// Timeout for one step of a handover, including any faults.
 const STEP_WITHIN: Duration = Duration::from_mins(3);
 
-/// One setback, and whom it meets.
+/// A setback and the objects it applies to.
 pub(super) struct Played<'a> {
     pub(super) setback: Setback,
     pub(super) ns: &'a Namespace,
@@ -29,7 +29,7 @@ pub(super) struct Played<'a> {
 }
 
 impl Played<'_> {
-    /// What happens before the drain.
+    /// Injects the setback before the drain.
     pub(super) async fn before(&self, chaos: &Chaos) -> anyhow::Result<()> {
         if matches!(self.setback, Setback::Quota | Setback::Refused) {
             let _quiet = chaos.quiet.read().await;
@@ -39,28 +39,28 @@ impl Played<'_> {
                 self.ns.freeze(self.web.name()).await
             };
         }
-        // Without room the handover stays in its middle for as long as it takes.
+        // With every node cordoned, the handover stalls for as long as needed.
         self.cordon(|_| true).await?;
-        self.held_with("no node fits").await?;
+        self.held_with("is unschedulable").await?;
         match self.setback {
             Setback::Undo => {
-                // An undo whose answer is lost cannot be repeated.
+                // An undo cannot be safely retried if its response is lost.
                 let _quiet = chaos.quiet.read().await;
                 self.ns.kubectl(["rollout", "undo", "deployment", self.web.name()]).ok().await?;
             }
             Setback::Pause => self.pause(true).await?,
             Setback::Abandoned => {
-                // The drainer stays away, by the plan.
+                // The eviction client makes no request during this time.
                 tokio::time::sleep(ABANDON_AFTER).await;
                 self.status("completedAt").await?;
-                self.held_with("no node fits").await?;
+                self.held_with("is unschedulable").await?;
             }
             _ => {}
         }
         self.cordon(|node| node == self.victim.node).await
     }
 
-    /// What is mended after the drain; and whether the hold kept silent about what was in its way.
+    /// Removes the setback after the drain. Returns a finding if the hold did not report what blocked it.
     pub(super) async fn after(&self) -> anyhow::Result<Option<Finding>> {
         let words = match self.setback {
             Setback::Quota => "exceeded quota",
@@ -69,7 +69,7 @@ impl Played<'_> {
             _ => return Ok(None),
         };
         let status = self.status("outcome").await?.to_string();
-        self.ns.eventually("nothing is in the way", STEP_WITHIN, async || self.ns.thaw().await).await?;
+        self.ns.eventually("the setback is removed", STEP_WITHIN, async || self.ns.thaw().await).await?;
         Ok((!status.contains(words)).then(|| Finding::of(Law::Untold, &self.victim.name, status)))
     }
 
@@ -88,10 +88,10 @@ impl Played<'_> {
     }
 
     async fn held_with(&self, words: &str) -> anyhow::Result<()> {
-        // As a drainer that pauses: a hasty one would have the kubectl after it told to wait.
+        // Pause like a real eviction client. Rapid retries would cause the following kubectl to be throttled.
         let mut turns = tokio::time::interval(Duration::from_secs(2));
         self.ns
-            .eventually(&format!("the refusal says {words:?}"), STEP_WITHIN, async || {
+            .eventually(&format!("the denial contains {words:?}"), STEP_WITHIN, async || {
                 turns.tick().await;
                 let answer =
                     format!("{:?}", self.ns.api::<Pod>().evict(&self.victim.name, &EvictParams::default()).await);
@@ -101,7 +101,7 @@ impl Played<'_> {
             .await
     }
 
-    /// The status of the victim's hold, once it has this field.
+    /// Waits until the status of the pod's hold has this field, and returns the status.
     async fn status(&self, field: &str) -> anyhow::Result<Value> {
         self.ns
             .eventually(&format!("the hold has {field}"), STEP_WITHIN, async || {

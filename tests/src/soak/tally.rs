@@ -1,4 +1,4 @@
-//! What was counted, and the table of it.
+//! The counters of a soak run, and the table that reports them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,7 +8,8 @@ use super::judge::{Evictions, Finding, Law};
 use super::plan::Target;
 use crate::load::Served;
 
-/// So many drains are not over before the first fault, which comes within seconds ([`super::plan`]); a few may be.
+/// Runs with at least this many drains must include a fault. The first fault occurs within seconds ([`super::plan`]),
+/// but a shorter run can finish before it.
 const STRUCK: usize = 20;
 
 /// What a soak has counted so far.
@@ -22,16 +23,16 @@ pub struct Tally {
     pub(super) scenes: usize,
     pub(super) drains: BTreeMap<Target, usize>,
     pub(super) setbacks: BTreeMap<&'static str, usize>,
-    /// Evictions that were asked for only to see whether anybody answers, and how many of them nobody did.
+    /// Number of probe evictions, and how many of them no webhook entry responded to.
     pub(super) probes: Option<(usize, usize)>,
-    /// Drains that had to be started again, by why.
+    /// Number of drain retries, by reason.
     pub(super) tries: BTreeMap<&'static str, usize>,
-    /// Of the drains, the longest, from its first try to its success.
+    /// The longest drain, from its first attempt to its success.
     pub(super) longest: Duration,
     pub(super) faults: BTreeMap<&'static str, usize>,
     pub(super) outcomes: BTreeMap<String, usize>,
     pub(super) requests: u64,
-    /// Failed at endpoints that a dead control plane did not change.
+    /// Requests that failed because of stale endpoints during a control plane outage.
     pub(super) of_endpoints: u64,
     pub(super) evictions: Evictions,
     pub(super) broken: BTreeMap<Law, u64>,
@@ -40,13 +41,13 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// How many drains have ended well.
+    /// Returns the number of successful drains.
     pub fn drained(&self) -> usize {
         self.drains.values().sum()
     }
 
-    /// Whether everything that must be 0 is 0, every drain was done, and there was something to judge: a run in which
-    /// nobody sent a request, nothing was held or nothing was broken shows nothing.
+    /// Returns whether every drain succeeded without violations. A run without requests, holds or faults proves
+    /// nothing, and is not clean.
     pub fn is_clean(&self) -> bool {
         let is_judged = self.requests > 0 && self.evictions.held > 0;
         let is_struck = self.planned < STRUCK || self.faults.values().any(|count| *count > 0);
@@ -73,14 +74,14 @@ impl Tally {
         *self.broken.entry(finding.law).or_default() += finding.times;
     }
 
-    /// One line about how far it is.
+    /// Returns a one-line progress report.
     pub(super) fn progress(&self) -> String {
         let faults: usize = self.faults.values().sum();
         let broken: Vec<String> =
             self.broken.iter().filter(|(_, count)| **count > 0).map(|(law, count)| format!("{count} {law}")).collect();
-        let verdict = if broken.is_empty() { "nothing broken".to_owned() } else { broken.join(", ") };
+        let verdict = if broken.is_empty() { "no violations".to_owned() } else { broken.join(", ") };
         format!(
-            "{:5.1} min  {} of {} drains, {faults} faults, {} requests judged; {verdict}",
+            "{:5.1} min  {} of {} drains, {faults} faults, {} requests checked; {verdict}",
             self.took.as_secs_f64() / 60.0,
             self.drained(),
             self.planned,
@@ -100,14 +101,14 @@ impl Tally {
             row(&format!("with a setback: {setback}"), count.to_string());
         }
         if let Some((asked, unanswered)) = self.probes {
-            row("probing evictions that no entry answered", format!("{unanswered} of {asked}"));
+            row("probe evictions that failed open", format!("{unanswered} of {asked}"));
         }
         row("sets of workloads", format!("{}, {} at a time, seed {}", self.scenes, self.parallel, self.seed));
         row(
             "time",
             format!("{:.1} min, longest drain {:.0} s", self.took.as_secs_f64() / 60.0, self.longest.as_secs_f64()),
         );
-        row("drains begun again", self.tries.values().sum::<usize>().to_string());
+        row("drain retries", self.tries.values().sum::<usize>().to_string());
         for (why, count) in &self.tries {
             row(&format!("… {why}"), count.to_string());
         }
@@ -115,15 +116,15 @@ impl Tally {
         for (kind, count) in &self.faults {
             row(&format!("… {kind}"), count.to_string());
         }
-        row("evictions asked for", self.evictions.asked.to_string());
+        row("eviction requests", self.evictions.asked.to_string());
         row("… held by Belay", self.evictions.held.to_string());
-        row("… refused because no replica answered", self.evictions.unanswered.to_string());
-        row("… passed", self.evictions.passed.to_string());
+        row("… failed because no webhook replica responded", self.evictions.unanswered.to_string());
+        row("… allowed", self.evictions.passed.to_string());
         for (outcome, count) in &self.outcomes {
             row(&format!("holds that ended as {outcome}"), count.to_string());
         }
         row("requests sent", self.requests.to_string());
-        row("… lost to endpoints of a control plane that died", self.of_endpoints.to_string());
+        row("… lost to stale endpoints during a control plane outage", self.of_endpoints.to_string());
         for (component, start, end) in &self.memory {
             row(
                 &format!("memory of {component}, start and end"),
@@ -137,7 +138,7 @@ impl Tally {
     }
 }
 
-/// A table in Markdown; what must be 0 is bold.
+/// Renders a Markdown table. Counts that must be 0 are bold.
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rows = self.rows();

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::*;
 
-/// Answers lists with one ConfigMap and the starts of watches with 410 Gone, and notes what it was asked.
+/// Responds to lists with one ConfigMap and to watches with 410 Gone, and records each request.
 fn serve_gone(asked: &Mutex<Vec<&'static str>>, request: &Request<Body>) -> Response<Body> {
     let is_watch = request.uri().query().is_some_and(|query| query.contains("watch=true"));
     asked.lock().push(if is_watch { "watch" } else { "list" });

@@ -1,4 +1,4 @@
-//! The real Belay: its program built from this work tree, its chart installed by real Helm on simulated nodes.
+//! Builds Belay from this work tree, and installs its chart with the real Helm on simulated nodes.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -22,32 +22,32 @@ use crate::node_agent::Program;
 use crate::plain_http;
 use crate::tools::{Exit, Tool};
 
-/// Names a `belay` program to test instead of building one.
+/// Environment variable that specifies a `belay` binary to test instead of building one.
 const BINARY: &str = "BELAY_BIN";
 
-/// Where the chart is installed, and under which name.
+/// The namespace and name of the Helm release.
 const NAMESPACE: &str = "belay-system";
 const RELEASE: &str = "belay";
 
-/// How the names of all users that Belay's pods are begin.
+/// The username prefix of Belay's ServiceAccounts.
 pub const USERS: &str = "system:serviceaccount:belay-system:";
 
 /// The last path element of the chart's image.
 const IMAGE: &str = "belay";
 
-/// The image is on the nodes, and in no registry.
+/// The image exists only on the nodes, not in a registry.
 const ON_THE_NODES: &str = "--set=image.pullPolicy=Never";
 
-/// Two, so that replicas can be spread over them.
+/// Two nodes, so that replicas can be spread across them.
 const SYSTEM_NODES: [&str; 2] = ["system-1", "system-2"];
 
 /// How long Helm waits for the Deployments.
 const INSTALL_TIMEOUT: &str = "--timeout=120s";
 
-/// The webhook port's documented default; the image brings it along.
+/// The documented default webhook port, which the image sets.
 pub(super) const WEBHOOK_PORT: u16 = 8443;
 
-/// The admin port's.
+/// The documented default admin port.
 const ADMIN_PORT: u16 = 8080;
 
 /// An installed Belay.
@@ -57,20 +57,20 @@ pub struct Belay {
 }
 
 impl Belay {
-    /// The one that is installed in this cluster.
+    /// Returns a handle for the Belay that is installed in this cluster.
     pub fn of(cluster: &Cluster) -> Self {
         Self { cluster: cluster.clone() }
     }
 
-    /// The folder of the chart.
+    /// Returns the chart's directory.
     ///
     /// # Errors
-    /// When its path is no text.
+    /// If the path is not UTF-8.
     pub fn chart() -> anyhow::Result<String> {
         workspace().join("charts/belay").to_str().map(str::to_owned).context("the work tree's path is not UTF-8")
     }
 
-    /// Has pods of an image of this name run this `belay` program.
+    /// Makes pods with this image run the `belay` binary at `path`.
     pub fn play(cluster: &Cluster, image: &str, path: PathBuf) {
         let environment = [
             ("BELAY_LISTEN", format!("0.0.0.0:{WEBHOOK_PORT}")),
@@ -80,10 +80,10 @@ impl Belay {
         cluster.node_agent().play(image, Program { path, environment });
     }
 
-    /// Makes nodes for Belay, on which pods of its image run the program.
+    /// Registers Belay's image and creates the nodes for its pods.
     ///
     /// # Errors
-    /// When the program cannot be built, or the API server does not answer.
+    /// If the binary cannot be built, or an API request fails.
     pub async fn prepare(cluster: &Cluster) -> anyhow::Result<()> {
         Self::play(cluster, IMAGE, program().await?);
         let nodes: Api<Node> = Api::all(cluster.client());
@@ -100,15 +100,15 @@ impl Belay {
         Ok(belay)
     }
 
-    /// `helm upgrade` with these values.
+    /// Runs `helm upgrade` with these values.
     ///
     /// # Errors
-    /// When Helm fails, with what it said and the logs of Belay's pods.
+    /// If Helm fails. The error includes Helm's output and the logs of Belay's pods.
     pub async fn upgrade(&self, values: Value) -> anyhow::Result<()> {
         self.helm(&["upgrade"], &values).await
     }
 
-    /// `helm uninstall`.
+    /// Runs `helm uninstall`.
     ///
     /// # Errors
     /// When Helm fails.
@@ -117,10 +117,10 @@ impl Belay {
         self.cluster.helm(args).ok().await.map(drop)
     }
 
-    /// `helm test`, whatever comes of it.
+    /// Runs `helm test` and returns its result, even if it failed.
     ///
     /// # Errors
-    /// When Helm does not end.
+    /// If Helm does not exit.
     pub async fn helm_test(&self) -> anyhow::Result<Exit> {
         self.cluster.helm(["test", RELEASE, "--namespace", NAMESPACE, INSTALL_TIMEOUT]).output().await
     }
@@ -135,34 +135,34 @@ impl Belay {
         Ok(())
     }
 
-    /// The program at the keyboard of a cluster administrator, as `belay explain …`.
+    /// Prepares a CLI command, such as `belay explain …`, that runs as a cluster admin.
     ///
     /// # Errors
-    /// When it cannot be built.
+    /// If the binary cannot be built.
     pub async fn run<S: AsRef<str>>(&self, args: impl IntoIterator<Item = S>) -> anyhow::Result<Tool> {
         Ok(self.cluster.tool(&program().await?, args))
     }
 
-    /// Where the program is that is tested.
+    /// Returns the path of the binary under test.
     ///
     /// # Errors
-    /// When it cannot be built.
+    /// If the binary cannot be built.
     pub async fn program(&self) -> anyhow::Result<PathBuf> {
         program().await
     }
 
-    /// The pods of the webhook server, those that stay first.
+    /// Returns the webhook's pods, with terminating pods last.
     ///
     /// # Errors
-    /// When the API server does not answer.
+    /// If the request fails.
     pub async fn webhook_pods(&self) -> anyhow::Result<Vec<PodInfo>> {
         self.pods("webhook").await
     }
 
-    /// Scales one of the Deployments, and waits until it has just these pods.
+    /// Scales one of Belay's Deployments, and waits until it has exactly that many pods and all are Ready.
     ///
     /// # Errors
-    /// When it has other pods at the end of that time.
+    /// If that does not happen `within` the timeout.
     pub async fn scale(
         &self,
         ns: &Namespace,
@@ -180,10 +180,10 @@ impl Belay {
         .await
     }
 
-    /// The pods of the controller, those that stay first.
+    /// Returns the controller's pods, with terminating pods last.
     ///
     /// # Errors
-    /// When the API server does not answer.
+    /// If the request fails.
     pub async fn controller_pods(&self) -> anyhow::Result<Vec<PodInfo>> {
         self.pods("controller").await
     }
@@ -196,10 +196,10 @@ impl Belay {
         Ok(pods)
     }
 
-    /// The controller pod that leads: the holder of the Lease `belay-controller`.
+    /// Returns the leader, which is the controller pod that holds the `belay-controller` Lease.
     ///
     /// # Errors
-    /// When nobody leads, or the holder is no pod that is there.
+    /// If there is no leader, or the holder is not an existing pod.
     pub async fn leader(&self) -> anyhow::Result<PodInfo> {
         let leases: Api<Lease> = Api::namespaced(self.cluster.client(), NAMESPACE);
         let lease = leases.get("belay-controller").await?;
@@ -207,20 +207,19 @@ impl Belay {
         let mut pods = self.controller_pods().await?;
         match pods.iter().position(|pod| !holder.is_empty() && holder.starts_with(&pod.name)) {
             Some(index) => Ok(pods.swap_remove(index)),
-            None => bail!("the Lease belay-controller is held by {holder:?}, which is no controller pod"),
+            None => bail!("the Lease belay-controller is held by {holder:?}, which is not a controller pod"),
         }
     }
 
-    /// Kills the program of one of Belay's pods with SIGKILL.
+    /// Kills the process of one of Belay's pods with SIGKILL.
     ///
     /// # Errors
-    /// When the pod does not run.
+    /// If the pod is not running.
     pub fn kill(&self, pod: &PodInfo) -> anyhow::Result<()> {
         self.cluster.kill_pod(NAMESPACE, &pod.name)
     }
 
-    /// Takes one of Belay's pods away as a machine that is lost does: its program is gone at once, and nobody gives
-    /// anything up.
+    /// Force-deletes one of Belay's pods to simulate the loss of its machine. The process gets no graceful shutdown.
     ///
     /// # Errors
     /// When there is no such pod.
@@ -229,12 +228,12 @@ impl Belay {
         self.cluster.kubectl(args).ok().await.map(drop)
     }
 
-    /// Waits until both replicas of both components are Ready, and one leads.
+    /// Waits until both replicas of both components are Ready, and there is a leader.
     ///
     /// # Errors
-    /// When they are not `within` that time.
+    /// If that does not happen `within` the timeout.
     pub async fn whole(&self, within: Duration) -> anyhow::Result<()> {
-        waiting::eventually("Belay is whole", within, async || {
+        waiting::eventually("Belay is fully available", within, async || {
             for pods in [self.webhook_pods().await?, self.controller_pods().await?] {
                 let names: Vec<_> = pods.iter().map(|pod| (&pod.name, pod.ready, pod.terminating)).collect();
                 let whole = pods.len() == 2 && pods.iter().all(|pod| pod.ready && !pod.terminating);
@@ -245,11 +244,10 @@ impl Belay {
         .await
     }
 
-    /// Waits until each of the webhook's Services has endpoints, all of them ready. They follow the pods' readiness
-    /// by a moment.
+    /// Waits until each webhook Service has endpoints and all are ready. Endpoints lag slightly behind pod readiness.
     ///
     /// # Errors
-    /// When that does not come about in time.
+    /// If that does not happen `within` the timeout.
     pub async fn in_endpoints(&self, within: Duration) -> anyhow::Result<()> {
         let slices: Api<EndpointSlice> = Api::namespaced(self.cluster.client(), NAMESPACE);
         waiting::eventually("each Service of the webhook has its replicas", within, async || {
@@ -265,7 +263,7 @@ impl Belay {
         .await
     }
 
-    /// What all of Belay's programs wrote so far, pod by pod.
+    /// Returns the logs of all of Belay's pods so far.
     pub fn logs(&self) -> String {
         let files = self.cluster.node_agent().log_files();
         let mut logs = String::new();
@@ -279,10 +277,10 @@ impl Belay {
         logs
     }
 
-    /// `GET /metrics` of one of Belay's pods.
+    /// Fetches `/metrics` from one of Belay's pods.
     ///
     /// # Errors
-    /// When the pod does not answer with 200.
+    /// If the request does not succeed.
     pub async fn metrics(&self, pod: &PodInfo) -> anyhow::Result<String> {
         let address = self.cluster.reach(&pod.address, ADMIN_PORT)?;
         let (status, body) = plain_http::get(address, "/metrics").await?;
@@ -290,11 +288,10 @@ impl Belay {
         Ok(String::from_utf8_lossy(&body).into_owned())
     }
 
-    /// What these pods have counted together: the sum of all series of a metric whose labels contain this text, 0 where
-    /// there is none.
+    /// Sums the series of a metric whose labels contain this text, across these pods. Returns 0 if there are none.
     ///
     /// # Errors
-    /// When a pod does not answer.
+    /// If a pod does not respond.
     pub async fn counted(&self, pods: &[PodInfo], name: &str, labels: &str) -> anyhow::Result<u64> {
         let mut sum = 0;
         for pod in pods {
@@ -302,14 +299,14 @@ impl Belay {
             let of_metric = |line: &&str| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(['{', ' ']));
             for line in text.lines().filter(of_metric).filter(|line| line.contains(labels)) {
                 let value = line.rsplit(' ').next().and_then(|value| value.parse::<u64>().ok());
-                sum += value.with_context(|| format!("no count: {line}"))?;
+                sum += value.with_context(|| format!("not an integer metric: {line}"))?;
             }
         }
         Ok(sum)
     }
 }
 
-/// The program under test, the same one for the whole process.
+/// Returns the binary under test, which is built once per process.
 pub(super) async fn program() -> anyhow::Result<PathBuf> {
     static PROGRAM: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     let once = || PROGRAM.get_or_init(|| binary().map_err(|error| format!("{error:#}"))).clone();
@@ -322,18 +319,18 @@ fn workspace() -> PathBuf {
     own.parent().unwrap_or(own).to_owned()
 }
 
-/// `$BELAY_BIN`, or the program as Cargo builds it now.
+/// Returns `$BELAY_BIN` if it is set, and otherwise builds the binary with Cargo.
 fn binary() -> anyhow::Result<PathBuf> {
     if let Some(path) = std::env::var_os(BINARY) {
         let path = PathBuf::from(path);
-        ensure!(path.is_file(), "{BINARY} names {}, which is no file", path.display());
+        ensure!(path.is_file(), "{BINARY} is set to {}, which is not a file", path.display());
         return Ok(path);
     }
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let output = Command::new(cargo)
         .current_dir(workspace())
         .args(["build", "--quiet", "--package", "belay", "--bin", "belay"])
-        // A benchmark measures the release.
+        // Benchmarks measure the release build.
         .args((!cfg!(debug_assertions)).then_some("--release"))
         .arg("--message-format=json-render-diagnostics")
         .output()
@@ -343,12 +340,12 @@ fn binary() -> anyhow::Result<PathBuf> {
         "cargo build --package belay failed:\n{}",
         String::from_utf8_lossy(&output.stderr)
     );
-    // Cargo says where it put the program; the target folder is the user's choice.
+    // Read the path from Cargo's output, because the target directory is configurable.
     let messages = String::from_utf8_lossy(&output.stdout);
     let executable = messages.lines().find_map(|line| {
         let message: Value = serde_json::from_str(line).ok()?;
         let of_belay = message["target"]["name"] == "belay";
         message["executable"].as_str().filter(|_| of_belay).map(PathBuf::from)
     });
-    executable.context("cargo build --package belay named no program")
+    executable.context("cargo build --package belay reported no executable")
 }

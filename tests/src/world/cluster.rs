@@ -1,4 +1,4 @@
-//! A whole test cluster: control plane, played nodes and network, tools. On a runtime of its own.
+//! A complete test cluster with its own runtime: the control plane, simulated nodes and network, and tools.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -30,13 +30,13 @@ use crate::programs::Programs;
 use crate::service_proxy::ServiceProxy;
 use crate::tools::Tool;
 
-/// How long tasks may take to notice the end of the runtime; they all only wait for sockets and timers.
+/// Timeout for tasks to stop when the runtime shuts down. They wait only on sockets and timers.
 const SHUTDOWN_WITHIN: Duration = Duration::from_secs(5);
 
-/// A new namespace is of use once the controller-manager has given it a ServiceAccount.
+/// Timeout for the controller-manager to create a new namespace's default ServiceAccount.
 const NAMESPACE_WITHIN: Duration = Duration::from_secs(30);
 
-/// A running cluster. Clones are the same cluster; it stops when the last one is dropped.
+/// A handle to a running cluster. The cluster stops when the last clone is dropped.
 #[derive(Clone)]
 pub struct Cluster(Arc<Inner>);
 
@@ -46,7 +46,7 @@ struct Inner {
     namespaces: AtomicUsize,
     /// Set once the shared Belay is installed.
     belay: OnceCell<()>,
-    /// The CustomResourceDefinitions that tests have installed, as they were given.
+    /// The YAML of the CRDs that tests have installed.
     definitions: tokio::sync::Mutex<BTreeSet<String>>,
     resources: Resources,
     end: Option<oneshot::Sender<()>>,
@@ -85,18 +85,18 @@ impl Cluster {
         }
     }
 
-    /// Starts a cluster. Blocks, for some ten seconds, and for minutes when its programs have yet to be built.
+    /// Starts a cluster. Blocks for about ten seconds, or for minutes if its binaries must be built first.
     ///
     /// # Errors
-    /// When programs are missing and cannot be built, or do not start.
+    /// If missing binaries cannot be built, or a component does not start.
     pub fn start(options: Options) -> anyhow::Result<Self> {
         Self::start_with(Programs::ensure()?, options)
     }
 
-    /// The same, of these programs.
+    /// Like [`Cluster::start`], but with these binaries.
     ///
     /// # Errors
-    /// When they do not start.
+    /// If a component does not start.
     pub fn start_with(programs: Programs, options: Options) -> anyhow::Result<Self> {
         let (tell, started) = std::sync::mpsc::channel();
         let (end, ended) = oneshot::channel();
@@ -122,67 +122,66 @@ impl Cluster {
         self.0.runtime.block_on(future)
     }
 
-    /// The cluster's runtime, for tasks that outlive a test.
+    /// Returns the cluster's runtime, for tasks that outlive a test.
     pub fn runtime(&self) -> &Handle {
         &self.0.runtime
     }
 
-    /// A cluster administrator's client, which never retries by itself.
+    /// Returns a cluster admin client that does not retry.
     pub fn client(&self) -> kube::Client {
         self.control_plane().client()
     }
 
-    /// The administrator's kubeconfig file.
+    /// Returns the path of the admin's kubeconfig.
     pub fn kubeconfig(&self) -> PathBuf {
         self.control_plane().kubeconfig(Identity::Admin)
     }
 
-    /// The control plane, to stop, kill and start its components.
+    /// Returns the control plane, whose components a test can stop, kill and start.
     pub fn control_plane(&self) -> &ControlPlane {
         &self.0.parts.control_plane
     }
 
-    /// What plays the nodes.
     pub fn node_agent(&self) -> &NodeAgent {
         &self.0.parts.agent
     }
 
-    /// The pods' network: where an address of a pod is really listened to.
+    /// Returns the pod network, which maps pod addresses to real sockets.
     pub fn network(&self) -> &Arc<Network> {
         &self.0.parts.network
     }
 
-    /// How many connections the API server has asked for to a Service, such as a webhook's, so far.
+    /// Returns how many connections the API server has requested to a Service, such as a webhook's.
     pub fn connections_to(&self, namespace: &str, service: &str) -> u64 {
         self.0.parts.proxy.connections_to(namespace, service)
     }
 
-    /// The programs that the cluster was started from.
+    /// Returns the binaries that the cluster was started from.
     pub fn programs(&self) -> &Programs {
         &self.0.parts.programs
     }
 
-    /// kubectl as cluster administrator.
+    /// Prepares a kubectl command that runs as a cluster admin.
     pub fn kubectl<S: AsRef<str>>(&self, args: impl IntoIterator<Item = S>) -> Tool {
         self.tool(&self.0.parts.programs.kubectl, args)
     }
 
-    /// Helm as cluster administrator.
+    /// Prepares a Helm command that runs as a cluster admin.
     pub fn helm<S: AsRef<str>>(&self, args: impl IntoIterator<Item = S>) -> Tool {
         self.tool(&self.0.parts.programs.helm, args)
     }
 
-    /// Belay at the keyboard of a cluster administrator, whether or not it is installed in the cluster.
+    /// Returns the path of the `belay` binary. Belay does not need to be installed in the cluster.
     ///
     /// # Errors
-    /// When it cannot be built.
+    /// If the binary cannot be built.
     pub async fn command_line(&self) -> anyhow::Result<PathBuf> {
         belay::program().await
     }
 
-    /// A program of cluster administrators.
+    /// Prepares any command to run as a cluster admin.
     pub fn tool<S: AsRef<str>>(&self, program: &Path, args: impl IntoIterator<Item = S>) -> Tool {
-        // Their caches and settings go to the work folder: nothing of the user's is read or left behind.
+        // Keep caches and settings in the work directory, so that the user's files are neither read nor changed.
         let home = self.control_plane().folder().join("home");
         Tool::new(self.control_plane().spawner().clone(), program, args)
             .env("KUBECONFIG", self.kubeconfig())
@@ -193,10 +192,10 @@ impl Cluster {
             .env("HOME", home)
     }
 
-    /// A new namespace called `name` with a number behind it.
+    /// Creates a namespace called `name` plus a number.
     ///
     /// # Errors
-    /// When the API server refuses it or the controller-manager does not prepare it.
+    /// If the API server rejects it or its default ServiceAccount is not created.
     pub async fn namespace(&self, name: &str) -> anyhow::Result<Namespace> {
         let number = self.0.namespaces.fetch_add(1, Ordering::Relaxed) + 1;
         let name = format!("{name}-{number}");
@@ -213,7 +212,7 @@ impl Cluster {
         Ok(Namespace::new(self.clone(), name))
     }
 
-    /// Adds simulated nodes that take any pod.
+    /// Adds simulated nodes that accept any pod.
     ///
     /// # Errors
     /// When they do not become Ready.
@@ -221,27 +220,27 @@ impl Cluster {
         namespace::add_nodes(self, names, &json!({})).await
     }
 
-    /// Installs the chart with these values on simulated nodes of its own, as a user would, or brings an installed one
-    /// to them.
+    /// Installs the chart with these values on dedicated simulated nodes, or upgrades an existing Helm release.
     ///
     /// # Errors
-    /// When Belay's program cannot be built or Helm fails, with what Helm said and the logs of Belay's pods.
+    /// If the binary cannot be built or Helm fails. The error includes Helm's output and the logs of Belay's pods.
     pub async fn install_belay(&self, values: Value) -> anyhow::Result<Belay> {
         Belay::install(self, values).await
     }
 
-    /// The Belay that this cluster's tests share, installed by the first who asks, with the chart's own defaults.
+    /// Returns the Belay that this cluster's tests share. The first caller installs it with the chart's default values.
     ///
     /// # Errors
-    /// As [`Cluster::install_belay`].
+    /// See [`Cluster::install_belay`].
     pub async fn belay(&self) -> anyhow::Result<Belay> {
         self.belay_with(json!({})).await
     }
 
-    /// As [`Cluster::belay`], with values of the process's own: the same ones whoever asks first.
+    /// Like [`Cluster::belay`], but with custom values. The first caller's values apply, so all must pass the same
+    /// ones.
     ///
     /// # Errors
-    /// As [`Cluster::install_belay`].
+    /// See [`Cluster::install_belay`].
     pub async fn belay_with(&self, values: Value) -> anyhow::Result<Belay> {
         let install = async || self.install_belay(values).await.map(drop);
         self.0.belay.get_or_try_init(install).await?;
@@ -256,23 +255,23 @@ impl Cluster {
         &self.0.definitions
     }
 
-    /// Kills the containers of a pod with SIGKILL; they are restarted as by a kubelet.
+    /// Kills a pod's containers with SIGKILL. They are restarted as a kubelet would restart them.
     ///
     /// # Errors
-    /// When no such pod runs.
+    /// If the pod is not running.
     pub fn kill_pod(&self, namespace: &str, pod: &str) -> anyhow::Result<()> {
         self.node_agent().crash(namespace, pod)
     }
 
-    /// Lets all containers of a pod end by themselves with this exit code.
+    /// Makes all of a pod's containers exit with this code.
     ///
     /// # Errors
-    /// When no such pod runs.
+    /// If the pod is not running.
     pub fn finish_pod(&self, namespace: &str, pod: &str, exit_code: i32) -> anyhow::Result<()> {
         self.node_agent().finish(namespace, pod, None, exit_code)
     }
 
-    /// What the programs of a pod wrote, over all of their restarts.
+    /// Returns the logs of a pod's programs, across all restarts.
     ///
     /// # Errors
     /// When the pod ran no program.
@@ -289,7 +288,7 @@ impl Cluster {
         Ok(text)
     }
 
-    /// Writes that the API server answered to the users whose name starts with this, oldest first.
+    /// Returns the audit log's writes by users whose name has this prefix, oldest first.
     ///
     /// # Errors
     /// When the audit log cannot be read.
@@ -297,16 +296,16 @@ impl Cluster {
         audit::writes(&self.control_plane().audit_log(), user_prefix)
     }
 
-    /// Where a pod's port is really listened to.
+    /// Returns the real socket address of a pod's port.
     ///
     /// # Errors
-    /// When `address` is no IPv4 address.
+    /// If `address` is not an IPv4 address.
     pub fn reach(&self, address: &str, port: u16) -> anyhow::Result<SocketAddr> {
-        let address = address.parse().with_context(|| format!("{address:?} is no IPv4 address"))?;
+        let address = address.parse().with_context(|| format!("{address:?} is not an IPv4 address"))?;
         Ok(self.network().reach(address, port))
     }
 
-    /// What a namespace and Belay look like now, for a person who asks why a test failed.
+    /// Describes the current state of a namespace and of Belay, to help diagnose a failed test.
     pub async fn report(&self, namespace: &str) -> String {
         report::of(self, namespace).await
     }
@@ -323,7 +322,7 @@ impl Drop for Inner {
 
 type Started = anyhow::Result<(Handle, Arc<Parts>)>;
 
-/// The life of a cluster, on a thread of its own.
+/// Runs a cluster on the current thread until `ended` completes.
 fn run(programs: Programs, options: Options, tell: &std::sync::mpsc::Sender<Started>, ended: oneshot::Receiver<()>) {
     let runtime = match Builder::new_multi_thread().thread_name("test-cluster").enable_all().build() {
         Ok(runtime) => runtime,

@@ -1,4 +1,4 @@
-//! Words for what Belay holds: policies, holds, and the records on what it changed.
+//! Test helpers for HandoverPolicies and EvictionHolds.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::namespace::Namespace;
 
-/// A HandoverPolicy for a Deployment, with further lines of its spec.
+/// Returns the YAML of a HandoverPolicy for a Deployment. `spec` contains additional lines for its spec.
 pub fn policy(name: &str, spec: &str) -> String {
     let more = spec.lines().map(|line| format!("  {}", line.trim_end())).collect::<Vec<_>>().join("\n");
     format!(
@@ -17,10 +17,10 @@ pub fn policy(name: &str, spec: &str) -> String {
 }
 
 impl Namespace {
-    /// The EvictionHolds in it.
+    /// Lists the namespace's EvictionHolds.
     ///
     /// # Errors
-    /// When the API server does not answer.
+    /// If the request fails.
     pub async fn holds(&self) -> anyhow::Result<Vec<Value>> {
         self.list("evictionholds.belay.dev").await
     }
@@ -28,7 +28,7 @@ impl Namespace {
     /// Waits until a HandoverPolicy has this condition.
     ///
     /// # Errors
-    /// When it has not `within` that time.
+    /// If that does not happen `within` the timeout.
     pub async fn policy_condition(
         &self,
         policy: &str,
@@ -48,10 +48,10 @@ impl Namespace {
         .await
     }
 
-    /// Waits until Belay has seen the workloads of a HandoverPolicy protected, so that the next eviction meets it.
+    /// Waits until a HandoverPolicy reports `Protected`, so that it applies to the next eviction.
     ///
     /// # Errors
-    /// When it has not `within` that time.
+    /// If that does not happen `within` the timeout.
     pub async fn protected(&self, policy: &str, within: Duration) -> anyhow::Result<()> {
         self.policy_condition(policy, ["Protected", "True", "Protected"], within).await
     }

@@ -1,4 +1,4 @@
-//! One test's own part of the cluster: a namespace, nodes that only its pods go to, and what is done there.
+//! One test's part of the cluster: a namespace, the nodes reserved for its pods, and operations on them.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -21,19 +21,19 @@ use crate::node_agent::SIMULATED;
 use crate::service_proxy::SERVICE_NAME;
 use crate::tools::{Running, Tool};
 
-/// Label and taint of the nodes of one test: its pods select them, and no others are let in.
+/// Key of the label and taint on a test's nodes. The test's pods select the label, and the taint excludes other pods.
 pub(super) const OWNER: &str = "test.belay.dev/namespace";
 
-/// New nodes are Ready within a second; a busy machine may take longer.
+/// Timeout for new nodes to become Ready, which takes under a second unless the machine is busy.
 const NODES_WITHIN: Duration = Duration::from_secs(30);
 
-/// How long the namespace of a finished test may take to go before its nodes are removed all the same.
+/// How long to wait for a finished test's namespace to be deleted before its nodes are removed anyway.
 const CLEAN_UP_WITHIN: Duration = Duration::from_mins(1);
 
-/// How often a namespace that is going is looked at; nobody waits for it.
+/// Polling interval for a terminating namespace. No test waits for it.
 const CLEAN_UP_POLL: Duration = Duration::from_millis(500);
 
-/// A namespace of a test, with simulated nodes of its own.
+/// A test's namespace, with dedicated simulated nodes.
 pub struct Namespace {
     cluster: Cluster,
     name: String,
@@ -45,22 +45,20 @@ impl Namespace {
         Self { cluster, name, nodes: AtomicUsize::new(0) }
     }
 
-    /// Its name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The cluster it is in.
     pub fn cluster(&self) -> &Cluster {
         &self.cluster
     }
 
-    /// A cluster administrator's client.
+    /// Returns a cluster admin client.
     pub fn client(&self) -> kube::Client {
         self.cluster.client()
     }
 
-    /// Typed access to objects in it.
+    /// Returns a typed API for this namespace.
     pub fn api<K>(&self) -> Api<K>
     where
         K: kube::Resource<Scope = NamespaceResourceScope>,
@@ -69,7 +67,7 @@ impl Namespace {
         Api::namespaced(self.client(), &self.name)
     }
 
-    /// Adds simulated nodes for this test's pods alone; returns their names once they are Ready.
+    /// Adds simulated nodes that are reserved for this test's pods. Returns their names once they are Ready.
     ///
     /// # Errors
     /// When they do not become Ready.
@@ -77,7 +75,7 @@ impl Namespace {
         self.nodes_with(count, &json!({})).await
     }
 
-    /// As [`Namespace::nodes`], with this merged into each Node: labels, or a capacity of its own.
+    /// Like [`Namespace::nodes`], but merges `more`, such as labels or a capacity, into each Node.
     ///
     /// # Errors
     /// When they do not become Ready.
@@ -94,7 +92,7 @@ impl Namespace {
         Ok(names)
     }
 
-    /// Makes pods of your own go to this test's nodes.
+    /// Adds the node selector and toleration that schedule a pod to this test's nodes.
     pub fn pin(&self, pod: &mut PodSpec) {
         let selector = pod.node_selector.get_or_insert_default();
         selector.insert(OWNER.into(), self.name.clone());
@@ -107,15 +105,15 @@ impl Namespace {
         });
     }
 
-    /// A web server's Deployment and Service, to be described further and created.
+    /// Returns a builder for a web server's Deployment and Service.
     pub fn web(&self, name: &str) -> Web<'_> {
         Web::new(self, name)
     }
 
-    /// `kubectl apply -f -` in this namespace.
+    /// Runs `kubectl apply -f -` in this namespace.
     ///
     /// # Errors
-    /// When kubectl refuses it, with what it said.
+    /// If kubectl fails. The error includes its output.
     pub async fn apply(&self, yaml: &str) -> anyhow::Result<()> {
         self.kubectl(["apply", "-f", "-"]).stdin(yaml).ok().await.map(drop)
     }
@@ -155,14 +153,14 @@ impl Namespace {
         list.into_iter().map(as_json).collect()
     }
 
-    /// kubectl in this namespace.
+    /// Prepares a kubectl command for this namespace.
     pub fn kubectl<S: AsRef<str>>(&self, args: impl IntoIterator<Item = S>) -> Tool {
         let args = args.into_iter().map(|arg| arg.as_ref().to_owned());
         let here = ["--namespace".to_owned(), self.name.clone()];
         self.cluster.kubectl(here.into_iter().chain(args))
     }
 
-    /// `kubectl cordon`.
+    /// Runs `kubectl cordon`.
     ///
     /// # Errors
     /// When kubectl fails.
@@ -170,7 +168,7 @@ impl Namespace {
         self.kubectl(["cordon", node]).ok().await.map(drop)
     }
 
-    /// `kubectl uncordon`.
+    /// Runs `kubectl uncordon`.
     ///
     /// # Errors
     /// When kubectl fails.
@@ -187,19 +185,19 @@ impl Namespace {
         self.cluster.kubectl(fixed.iter().chain(args)).start().await
     }
 
-    /// Starts requests to a Service of this namespace.
+    /// Starts sending requests to a Service in this namespace.
     ///
     /// # Errors
-    /// As [`Load::start`].
+    /// See [`Load::start`].
     pub async fn load(&self, service: &str, per_second: u32) -> anyhow::Result<Load> {
         let network = self.cluster.network().clone();
         Load::start(self.client(), network, &self.name, service, per_second).await
     }
 
-    /// Waits until `condition` is Ok; an error means "not yet, because".
+    /// Polls until `condition` returns `Ok`. An error from it explains why the condition does not hold yet.
     ///
     /// # Errors
-    /// When it was not Ok `within` that time.
+    /// If the condition does not hold `within` the timeout.
     pub async fn eventually<T>(
         &self,
         what: &str,
@@ -209,10 +207,10 @@ impl Namespace {
         waiting::eventually(what, within, condition).await
     }
 
-    /// Watches that `condition` stays Ok for that long.
+    /// Checks that `condition` keeps returning `Ok` for the whole duration.
     ///
     /// # Errors
-    /// As soon as it is not.
+    /// As soon as the condition fails.
     pub async fn throughout(
         &self,
         what: &str,
@@ -222,13 +220,13 @@ impl Namespace {
         waiting::throughout(what, during, condition).await
     }
 
-    /// Makes a Service with this port whose one endpoint is the answered listener: for a server that a test runs itself
-    /// and the API server reaches by the Service's name.
+    /// Creates a Service with this port whose only endpoint is the returned listener. Use it for a server that the test
+    /// runs itself and that the API server reaches by Service name.
     ///
     /// # Errors
-    /// When the API server refuses it, or the system the listener.
+    /// If the API server rejects an object, or the listener cannot be bound.
     pub async fn endpoint(&self, service: &str, port: u16) -> anyhow::Result<TcpListener> {
-        // Never given back: it is the test's for the life of the cluster.
+        // The address stays allocated for the life of the cluster.
         let address = self.cluster.network().allocate()?;
         let listener = TcpListener::bind((self.cluster.network().local(address), 0)).await?;
         let object: Service = serde_json::from_value(json!({
@@ -246,11 +244,11 @@ impl Namespace {
         Ok(listener)
     }
 
-    /// Lets the namespace and its nodes go, in the background: the next test need not wait.
+    /// Deletes the namespace and its nodes in the background, so that the next test does not have to wait.
     pub async fn clean_up(&self) {
         let namespaces: Api<NamespaceObject> = Api::all(self.client());
         let _ = namespaces.delete(&self.name, &DeleteParams::default()).await;
-        // The namespace takes no new pods from now on; those that are left need no grace.
+        // The namespace now rejects new pods. The remaining pods need no grace period.
         let pods: Api<Pod> = self.api();
         let _ = pods.delete_collection(&DeleteParams::default().grace_period(0), &ListParams::default()).await;
         let nodes = Api::all(self.client());
@@ -258,7 +256,7 @@ impl Namespace {
     }
 }
 
-/// Removes a test's nodes once its namespace is gone, or has taken too long: pods end only while their node is there.
+/// Removes a test's nodes after its namespace is deleted or a timeout expires. Pods need their node to terminate.
 async fn remove_nodes_after(namespaces: Api<NamespaceObject>, nodes: Api<Node>, name: String) {
     let began = Instant::now();
     while began.elapsed() < CLEAN_UP_WITHIN && !matches!(namespaces.get_opt(&name).await, Ok(None)) {
@@ -268,7 +266,7 @@ async fn remove_nodes_after(namespaces: Api<NamespaceObject>, nodes: Api<Node>, 
     let _ = nodes.delete_collection(&DeleteParams::default(), &owned).await;
 }
 
-/// Adds simulated nodes, with this merged into each, and waits until pods can be scheduled to them.
+/// Adds simulated nodes with `more` merged into each, and waits until they are schedulable.
 pub(super) async fn add_nodes(cluster: &Cluster, names: &[String], more: &Value) -> anyhow::Result<()> {
     let nodes: Api<Node> = Api::all(cluster.client());
     for (index, name) in names.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! Objects that no workload of a test's own kind makes: bare pods, custom resources, and who wrote to them.
+//! Test helpers for bare pods, custom resources and the writes to pods.
 
 use std::time::Duration;
 
@@ -15,22 +15,21 @@ use super::workload::{PodInfo, merge};
 use crate::audit::Write;
 use crate::node_agent::IDLE_IMAGE;
 
-/// A definition is served within a second or two.
+/// Timeout for a CRD to be established, which normally takes a second or two.
 const ESTABLISHED_WITHIN: &str = "--timeout=60s";
 
 impl Cluster {
-    /// Installs CustomResourceDefinitions, and waits until they are served. Again and at once from several tests does
-    /// no harm.
+    /// Installs CRDs and waits until they are established. Safe to call repeatedly and concurrently.
     ///
     /// # Errors
-    /// When the API server refuses them.
+    /// If the API server rejects them.
     pub async fn crds(&self, yaml: &str) -> anyhow::Result<()> {
-        // Held all the while: two at once would both find nothing and both create.
+        // Hold the lock throughout, or two concurrent callers would both create the CRDs.
         let mut installed = self.definitions().lock().await;
         if installed.contains(yaml) {
             return Ok(());
         }
-        // Some are too long for the annotation in which kubectl would keep them.
+        // Some CRDs are too large for the annotation that client-side apply writes.
         self.kubectl(["apply", "--server-side", "-f", "-"]).stdin(yaml).ok().await?;
         let wait = ["wait", "--for=condition=Established", ESTABLISHED_WITHIN, "-f", "-"];
         self.kubectl(wait).stdin(yaml).ok().await?;
@@ -40,39 +39,38 @@ impl Cluster {
 }
 
 impl Namespace {
-    /// Access to the objects of a custom resource.
+    /// Returns an API for a custom resource in this namespace.
     pub fn custom(&self, resource: &ApiResource) -> Api<DynamicObject> {
         Api::namespaced_with(self.client(), self.name(), resource)
     }
 
-    /// Creates a pod of this test's nodes, from a whole or partial object: without containers it has one that only
-    /// runs.
+    /// Creates a pod on this test's nodes from a complete or partial object. The default is one idle container.
     ///
     /// # Errors
-    /// When the API server refuses it.
+    /// If the API server rejects the pod.
     pub async fn pod(&self, object: Value) -> anyhow::Result<PodInfo> {
         let mut whole = json!({
             "spec": { "terminationGracePeriodSeconds": 1, "containers": [{ "name": "main", "image": IDLE_IMAGE }] },
         });
         merge(&mut whole, &object);
-        let mut pod: Pod = serde_json::from_value(whole).context("no pod")?;
+        let mut pod: Pod = serde_json::from_value(whole).context("invalid pod")?;
         self.pin(pod.spec.get_or_insert_default());
         Ok(self.api().create(&PostParams::default(), &pod).await?.into())
     }
 
-    /// A pod as it is.
+    /// Returns a pod's current state.
     ///
     /// # Errors
-    /// When it is gone.
+    /// If the pod does not exist.
     pub async fn pod_info(&self, name: &str) -> anyhow::Result<PodInfo> {
         let pod = self.api::<Pod>().get(name).await.with_context(|| format!("pod {name}"))?;
         Ok(pod.into())
     }
 
-    /// The pods that a label selector selects (all where it is empty), by name.
+    /// Returns the pods that match a label selector, sorted by name. An empty selector matches all pods.
     ///
     /// # Errors
-    /// When the API server does not answer.
+    /// If the request fails.
     pub async fn pods(&self, selector: &str) -> anyhow::Result<Vec<PodInfo>> {
         let list = self.api::<Pod>().list(&ListParams::default().labels(selector)).await?;
         let mut pods: Vec<PodInfo> = list.items.into_iter().map(PodInfo::from).collect();
@@ -80,10 +78,10 @@ impl Namespace {
         Ok(pods)
     }
 
-    /// Waits until a pod is Ready, and answers it.
+    /// Waits until a pod is Ready, and returns it.
     ///
     /// # Errors
-    /// When it is not `within` that time.
+    /// If it is not Ready `within` the timeout.
     pub async fn ready(&self, pod: &str, within: Duration) -> anyhow::Result<PodInfo> {
         self.eventually(&format!("the pod {pod} to be Ready"), within, async || {
             let info = self.pod_info(pod).await?;
@@ -93,7 +91,7 @@ impl Namespace {
         .await
     }
 
-    /// What Belay's programs wrote to the pods of this namespace, dry runs and refusals included, oldest first.
+    /// Returns Belay's writes to the pods of this namespace, including dry runs and rejected writes, oldest first.
     ///
     /// # Errors
     /// When the audit log cannot be read.

@@ -1,4 +1,4 @@
-//! What keeps a replacement from coming.
+//! Obstacles that prevent a replacement pod from being created.
 
 use std::time::Duration;
 
@@ -7,26 +7,26 @@ use serde_json::json;
 
 use super::Namespace;
 
-/// The words with which changes are refused after [`Namespace::freeze`].
+/// The message with which changes are denied after [`Namespace::freeze`].
 pub const FROZEN: &str = "changes are frozen";
 
-/// The API server takes up a new quota or policy within seconds.
+/// Timeout for a new quota or admission policy to take effect, which normally takes seconds.
 const IN_FORCE_WITHIN: Duration = Duration::from_mins(2);
 
 impl Namespace {
-    /// Makes the ResourceQuota `pods`, and waits until it counts.
+    /// Creates the ResourceQuota `pods`, and waits until it is enforced.
     ///
     /// # Errors
-    /// When it does not come into force.
+    /// If the quota does not take effect.
     pub async fn quota(&self, pods: usize) -> anyhow::Result<()> {
         self.kubectl(["create", "quota", "pods", &format!("--hard=pods={pods}")]).ok().await?;
         self.refused(&["run", "probe", "--image=probe"], "exceeded quota").await
     }
 
-    /// Has an admission policy refuse all changes of a Deployment, until [`Namespace::thaw`].
+    /// Creates an admission policy that denies all updates to a Deployment until [`Namespace::thaw`] is called.
     ///
     /// # Errors
-    /// When it does not come into force.
+    /// If the policy does not take effect.
     pub async fn freeze(&self, deployment: &str) -> anyhow::Result<()> {
         let object = |kind: &str, spec| json!({"apiVersion": "admissionregistration.k8s.io/v1", "kind": kind, "metadata": {"name": self.name()}, "spec": spec});
         let rule = json!({"apiGroups": ["apps"], "apiVersions": ["v1"], "operations": ["UPDATE"],
@@ -40,7 +40,7 @@ impl Namespace {
         self.refused(&["annotate", "deployment", deployment, "probe=1"], FROZEN).await
     }
 
-    /// Takes the quota and the admission policy away.
+    /// Deletes the quota and the admission policy.
     ///
     /// # Errors
     /// When kubectl fails.
@@ -51,7 +51,7 @@ impl Namespace {
     }
 
     async fn refused(&self, args: &[&str], words: &str) -> anyhow::Result<()> {
-        self.eventually(&format!("the API server says {words:?}"), IN_FORCE_WITHIN, async || {
+        self.eventually(&format!("the API server responds with {words:?}"), IN_FORCE_WITHIN, async || {
             let exit = self.kubectl(args.iter().chain(&["--dry-run=server"])).output().await?;
             ensure!(exit.text().contains(words), "{exit}");
             Ok(())

@@ -1,4 +1,4 @@
-//! The process behind a pod's program: to stop it for a while, and to see how much memory it has.
+//! Finds a pod's local process in order to suspend it or measure its memory.
 
 use std::path::Path;
 
@@ -8,15 +8,15 @@ use rustix::process::{Pid, kill_process};
 use super::workload::PodInfo;
 use crate::process::Signal;
 
-/// A program that was stopped with SIGSTOP; it goes on when this is dropped.
+/// A process that was suspended with SIGSTOP. It resumes when this value is dropped.
 #[derive(Debug)]
 pub struct Paused(Pid);
 
 impl Paused {
-    /// Stops the program of a pod.
+    /// Suspends a pod's process.
     ///
     /// # Errors
-    /// When the pod has no process of its own.
+    /// If the pod has no process of its own.
     pub fn stop(pod: &PodInfo) -> anyhow::Result<Self> {
         let pid = process_of(pod)?;
         kill_process(pid, Signal::STOP).context("SIGSTOP")?;
@@ -26,12 +26,12 @@ impl Paused {
 
 impl Drop for Paused {
     fn drop(&mut self) {
-        // Gone already where the node agent has ended the pod.
+        // This fails harmlessly if the node agent has already terminated the pod.
         let _ = kill_process(self.0, Signal::CONT);
     }
 }
 
-/// How many bytes of memory a pod's program has in use (`VmRSS` of proc(5)).
+/// Returns the resident memory of a pod's process in bytes (`VmRSS` in proc(5)).
 ///
 /// # Errors
 /// When the pod has no process of its own.
@@ -43,7 +43,7 @@ pub fn resident(pod: &PodInfo) -> anyhow::Result<u64> {
     Ok(kilobytes.with_context(|| format!("no VmRSS in {path}"))? * 1024)
 }
 
-/// The process of a pod's program: the one whose kubeconfig is in the pod's own folder, which its UID names.
+/// Finds a pod's process by its `KUBECONFIG`, whose path contains the pod's UID.
 fn process_of(pod: &PodInfo) -> anyhow::Result<Pid> {
     let mark = format!("/{}/", pod.uid);
     let of_pod = |folder: &Path| {
@@ -55,7 +55,7 @@ fn process_of(pod: &PodInfo) -> anyhow::Result<Pid> {
     let numbers =
         folders.filter(|folder| of_pod(folder)).filter_map(|folder| folder.file_name()?.to_str()?.parse().ok());
     match *numbers.collect::<Vec<i32>>() {
-        [number] => Pid::from_raw(number).context("a process has the number 0"),
-        ref found => bail!("the pod {} has not one process but {found:?}", pod.name),
+        [number] => Pid::from_raw(number).context("invalid process ID 0"),
+        ref found => bail!("expected one process for pod {}, found {found:?}", pod.name),
     }
 }

@@ -1,4 +1,4 @@
-//! A webhook replica asked by itself, past the API server: what one replica knows another may not know yet.
+//! Calls individual webhook replicas directly, bypassing the API server, because their caches can differ.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,23 +20,23 @@ use super::belay::{Belay, WEBHOOK_PORT};
 use super::namespace::Namespace;
 use super::waiting::eventually;
 
-/// The name that its certificate is for.
+/// The DNS name in the webhook's certificate.
 const NAME: &str = "belay-webhook.belay-system.svc";
 
-/// Makes connections to replicas, as the API server does.
+/// A TLS client that connects to webhook replicas as the API server does.
 #[derive(Clone)]
 pub struct Caller(TlsConnector);
 
 impl Caller {
-    /// One that trusts what the API server is told to trust.
+    /// Creates a client that trusts the `caBundle` in the webhook configuration.
     ///
     /// # Errors
-    /// When the webhook configuration carries no good `caBundle`.
+    /// If the webhook configuration has no valid `caBundle`.
     pub async fn trusting(ns: &Namespace) -> anyhow::Result<Self> {
         let configurations: Api<ValidatingWebhookConfiguration> = Api::all(ns.client());
         let mut entries = configurations.get("belay").await?.webhooks.into_iter().flatten();
         let bundle = entries.next().and_then(|entry| entry.client_config.ca_bundle);
-        let bundle = bundle.context("the webhook configuration carries no caBundle")?;
+        let bundle = bundle.context("the webhook configuration has no caBundle")?;
         let mut roots = RootCertStore::empty();
         for certificate in CertificateDer::pem_slice_iter(&bundle.0) {
             roots.add(certificate.context("a certificate of the caBundle")?)?;
@@ -45,15 +45,15 @@ impl Caller {
         Ok(Self(TlsConnector::from(Arc::new(config))))
     }
 
-    /// Shakes hands on a connection.
+    /// Performs the TLS handshake on a connection.
     ///
     /// # Errors
-    /// When it is not trusted, or breaks off.
+    /// If the certificate is not trusted, or the connection closes.
     pub async fn shake_hands(&self, stream: TcpStream) -> anyhow::Result<TlsStream<TcpStream>> {
         Ok(self.0.connect(ServerName::try_from(NAME)?, stream).await?)
     }
 
-    /// What a replica says of the eviction of a pod, as a dry run: the response's text.
+    /// Sends a dry-run eviction review to a replica, and returns the response text.
     async fn asks(&self, address: SocketAddr, ns: &Namespace, pod: &str) -> anyhow::Result<String> {
         let review = json!({
             "apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview",
@@ -74,13 +74,13 @@ impl Caller {
     }
 }
 
-/// The first lines of a request about an eviction.
+/// Returns the request line and first headers of an eviction review.
 pub fn eviction_head() -> String {
     format!("POST /validate/eviction HTTP/1.1\r\nhost: {NAME}\r\ncontent-type: application/json\r\n")
 }
 
 impl Belay {
-    /// The addresses of all webhook replicas.
+    /// Returns the addresses of all webhook replicas.
     ///
     /// # Errors
     /// When there are none, or they cannot be reached.
@@ -90,10 +90,10 @@ impl Belay {
         pods.iter().map(|pod| ns.cluster().reach(&pod.address, WEBHOOK_PORT)).collect()
     }
 
-    /// Waits until every webhook replica would hold the eviction of this pod: each follows policies by itself.
+    /// Waits until every webhook replica would hold this pod's eviction. Each replica watches policies independently.
     ///
     /// # Errors
-    /// When one does not `within` that time.
+    /// If a replica would not hold it `within` the timeout.
     pub async fn held_by_all(&self, ns: &Namespace, pod: &str, within: Duration) -> anyhow::Result<()> {
         eventually(&format!("every replica would hold {pod}"), within, async || {
             let caller = Caller::trusting(ns).await?;

@@ -1,4 +1,4 @@
-//! What the cluster looked like when a test failed.
+//! Reports the cluster's state after a test has failed.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -6,17 +6,17 @@ use std::time::Duration;
 use super::cluster::Cluster;
 use crate::process;
 
-/// The report must come even when the API server does not answer.
+/// Request timeout, so that the report is printed even if the API server does not respond.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
 /// How many lines of each log of Belay's pods are shown.
 const LOG_LINES: usize = 40;
 
-/// How many lines of a listing are shown, from its end.
+/// Number of trailing lines shown from each listing.
 const LISTED_LINES: usize = 60;
 
 pub(super) async fn of(cluster: &Cluster, namespace: &str) -> String {
-    let mut report = format!("======== what the cluster looked like (namespace {namespace})\n");
+    let mut report = format!("======== cluster state (namespace {namespace})\n");
     for problem in cluster.control_plane().problems().all() {
         let _ = writeln!(report, "-------- {problem}");
     }
@@ -45,7 +45,7 @@ pub(super) async fn of(cluster: &Cluster, namespace: &str) -> String {
     report
 }
 
-/// What kubectl shows, or `None` where there is nothing to show.
+/// Returns kubectl's output, or `None` if there is nothing to show.
 async fn list(cluster: &Cluster, args: &[&str]) -> Option<String> {
     let timeout = format!("--request-timeout={}s", ANSWER_WITHIN.as_secs());
     let running = cluster.kubectl(args.iter().copied().chain([timeout.as_str()])).start().await.ok()?;
@@ -54,7 +54,7 @@ async fn list(cluster: &Cluster, args: &[&str]) -> Option<String> {
         Err(error) => return Some(format!("  {error:#}")),
     };
     let lines: Vec<&str> = exit.lines.iter().map(|line| line.text.as_str()).collect();
-    // An API that is not installed, or no objects of it: not worth a line.
+    // Omit APIs that are not installed or have no objects.
     let nothing = |line: &str| line.contains("doesn't have a resource type") || line.starts_with("No resources found");
     if lines.is_empty() || lines.iter().any(|line| nothing(line)) {
         return None;

@@ -1,21 +1,20 @@
-//! Waiting for a condition, and watching that one stays.
+//! Helpers that wait for a condition or check that it keeps holding.
 
 use std::time::Duration;
 
 use anyhow::anyhow;
 use tokio::time::Instant;
 
-/// How often a condition is looked at. A test waits this much longer than it must; the API server is asked twenty
-/// times a second.
+/// Initial polling interval. It bounds the extra waiting time, at the cost of twenty requests per second.
 const POLL: Duration = Duration::from_millis(50);
 
 /// A long wait polls less often, down to this interval, so that waiting tests leave the CPU to the others.
 const SLOWEST_POLL: Duration = Duration::from_millis(250);
 
-/// Waits until `condition` is Ok; the answer is its value. An error means "not yet, because".
+/// Polls until `condition` returns `Ok`, and returns its value. An error from it explains why it does not hold yet.
 ///
 /// # Errors
-/// When it was not Ok `within` that time: what was awaited, and the last reason.
+/// If the condition does not hold `within` the timeout. The error includes `what` and the last reason.
 pub async fn eventually<T>(
     what: &str,
     within: Duration,
@@ -23,26 +22,26 @@ pub async fn eventually<T>(
 ) -> anyhow::Result<T> {
     let began = Instant::now();
     let deadline = began + within;
-    let mut last = anyhow!("the condition was never answered");
+    let mut last = anyhow!("the first check did not complete");
     loop {
         match tokio::time::timeout_at(deadline, condition()).await {
             Ok(Ok(value)) => return Ok(value),
             Ok(Err(not_yet)) => last = not_yet,
-            // The reason before this last, unanswered try tells more.
+            // Keep the previous reason, which is more informative than the timeout.
             Err(_) => {}
         }
         if Instant::now() + POLL > deadline {
-            return Err(last.context(format!("not within {within:?}: {what}")));
+            return Err(last.context(format!("timed out after {within:?} waiting for: {what}")));
         }
         let interval = (began.elapsed() / 20).clamp(POLL, SLOWEST_POLL);
         tokio::time::sleep_until((Instant::now() + interval).min(deadline - POLL / 2)).await;
     }
 }
 
-/// Watches that `condition` stays Ok for that long.
+/// Checks that `condition` keeps returning `Ok` for the whole duration.
 ///
 /// # Errors
-/// As soon as it is not: what should have stayed, after how long, and why it does not.
+/// As soon as the condition fails. The error includes `what`, the elapsed time and the reason.
 pub async fn throughout(
     what: &str,
     during: Duration,
@@ -52,7 +51,7 @@ pub async fn throughout(
     while began.elapsed() < during {
         if let Err(error) = condition().await {
             let after = began.elapsed().as_secs_f64();
-            return Err(error.context(format!("no longer after {after:.1} s: {what}")));
+            return Err(error.context(format!("no longer true after {after:.1} s: {what}")));
         }
         tokio::time::sleep(POLL).await;
     }

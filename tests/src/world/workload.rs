@@ -1,4 +1,4 @@
-//! A web server's Deployment with its Service, and what became of its pods.
+//! Builds a web server's Deployment and Service, and inspects its pods.
 
 use std::time::Duration;
 
@@ -13,16 +13,16 @@ use super::namespace::Namespace;
 use super::waiting;
 use crate::node_agent::{READY_AFTER, WEB_IMAGE};
 
-/// Where the played web server listens. Not 8080, which developers' machines often have in use on every address.
+/// The simulated web server's port. It avoids 8080, which is often in use on all addresses of a developer's machine.
 const PORT: i32 = 8090;
 
 /// The Service's port.
 const SERVICE_PORT: i32 = 80;
 
-/// A last change of a Deployment that is about to be created.
+/// A final change to a Deployment before it is created.
 type Edit = Box<dyn FnOnce(&mut Deployment)>;
 
-/// A Deployment of web servers and a Service of the same name, before they are created.
+/// A builder for a Deployment of web servers and a Service with the same name.
 pub struct Web<'a> {
     namespace: &'a Namespace,
     name: String,
@@ -53,12 +53,11 @@ impl<'a> Web<'a> {
         Self { namespace, name: name.to_owned(), described, edits: Vec::new() }
     }
 
-    /// The namespace that it will be in.
     pub fn namespace(&self) -> &'a Namespace {
         self.namespace
     }
 
-    /// Any other change of the Deployment, made after all others.
+    /// Adds an arbitrary change to the Deployment, which is applied after all other settings.
     #[must_use]
     pub fn edit(mut self, change: impl FnOnce(&mut Deployment) + 'static) -> Self {
         self.edits.push(Box::new(change));
@@ -72,19 +71,19 @@ impl<'a> Web<'a> {
         self
     }
 
-    /// How many pods; 1 unless said.
+    /// Sets the number of replicas. The default is 1.
     #[must_use]
     pub fn replicas(self, count: i32) -> Self {
         self.with(&json!({ "spec": { "replicas": count } }))
     }
 
-    /// Strategy Recreate.
+    /// Uses the Recreate strategy.
     #[must_use]
     pub fn recreate(self) -> Self {
         self.with(&json!({ "spec": { "strategy": { "type": "Recreate" } } }))
     }
 
-    /// Strategy RollingUpdate with these numbers; without it they are the API server's defaults, 25% each.
+    /// Uses the RollingUpdate strategy with these limits instead of the default of 25% each.
     #[must_use]
     pub fn rolling(self, max_surge: i32, max_unavailable: i32) -> Self {
         let numbers = json!({ "maxSurge": max_surge, "maxUnavailable": max_unavailable });
@@ -92,25 +91,25 @@ impl<'a> Web<'a> {
         self.with(&json!({ "spec": { "strategy": strategy } }))
     }
 
-    /// How long a pod takes to become Ready and serve; at once unless said.
+    /// Sets how long a pod takes to become Ready and serve. The default is no delay.
     #[must_use]
     pub fn ready_after(self, duration: Duration) -> Self {
         self.pod_annotation(READY_AFTER, &format!("{}ms", duration.as_millis()))
     }
 
-    /// Pods that start and never become Ready.
+    /// Makes the pods start but never become Ready.
     #[must_use]
     pub fn never_ready(self) -> Self {
         self.pod_annotation(READY_AFTER, "never")
     }
 
-    /// How long a pod has to be Ready to count as available.
+    /// Sets how long a pod must be Ready before it is available.
     #[must_use]
     pub fn min_ready_seconds(self, seconds: i32) -> Self {
         self.with(&json!({ "spec": { "minReadySeconds": seconds } }))
     }
 
-    /// A preStop sleep: pods go on serving that long after they were asked to go, while endpoints catch up.
+    /// Adds a preStop sleep, so that terminating pods keep serving while endpoints catch up.
     #[must_use]
     pub fn pre_stop(mut self, seconds: i64) -> Self {
         let sleep = json!({ "preStop": { "sleep": { "seconds": seconds } } });
@@ -118,55 +117,55 @@ impl<'a> Web<'a> {
         self
     }
 
-    /// The pods' grace period; 30 s unless said.
+    /// Sets the pods' termination grace period. The default is 30 s.
     #[must_use]
     pub fn grace(self, seconds: i64) -> Self {
         let spec = json!({ "terminationGracePeriodSeconds": seconds });
         self.with(&json!({ "spec": { "template": { "spec": spec } } }))
     }
 
-    /// After how long a rollout without progress counts as failed.
+    /// Sets `progressDeadlineSeconds`.
     #[must_use]
     pub fn progress_deadline(self, seconds: i32) -> Self {
         self.with(&json!({ "spec": { "progressDeadlineSeconds": seconds } }))
     }
 
-    /// A Deployment that is paused from the start: it gets pods, but no rollouts.
+    /// Creates the Deployment paused. It gets pods but no rollouts.
     #[must_use]
     pub fn paused(self) -> Self {
         self.with(&json!({ "spec": { "paused": true } }))
     }
 
-    /// An annotation of the Deployment.
+    /// Adds an annotation to the Deployment.
     #[must_use]
     pub fn annotation(self, key: &str, value: &str) -> Self {
         self.with(&json!({ "metadata": { "annotations": { key: value } } }))
     }
 
-    /// A label of the Deployment.
+    /// Adds a label to the Deployment.
     #[must_use]
     pub fn label(self, key: &str, value: &str) -> Self {
         self.with(&json!({ "metadata": { "labels": { key: value } } }))
     }
 
-    /// An annotation of the pods.
+    /// Adds an annotation to the pods.
     #[must_use]
     pub fn pod_annotation(self, key: &str, value: &str) -> Self {
         let metadata = json!({ "annotations": { key: value } });
         self.with(&json!({ "spec": { "template": { "metadata": metadata } } }))
     }
 
-    /// A label of the pods, besides `app`.
+    /// Adds a label to the pods, in addition to `app`.
     #[must_use]
     pub fn pod_label(self, key: &str, value: &str) -> Self {
         let metadata = json!({ "labels": { key: value } });
         self.with(&json!({ "spec": { "template": { "metadata": metadata } } }))
     }
 
-    /// Creates Deployment and Service.
+    /// Creates the Deployment and the Service.
     ///
     /// # Errors
-    /// When the API server refuses one.
+    /// If the API server rejects either.
     pub async fn create(self) -> anyhow::Result<Workload> {
         let name = self.name;
         let mut deployment: Deployment = serde_json::from_value(self.described)?;
@@ -197,7 +196,7 @@ impl<'a> Web<'a> {
     }
 }
 
-/// Merges objects key by key; anything else replaces what was there. Unlike in a merge patch, null is a value.
+/// Merges objects key by key. Any other value replaces the target. Unlike in a merge patch, null does not delete a key.
 pub fn merge(target: &mut Value, patch: &Value) {
     match (target, patch) {
         (Value::Object(target), Value::Object(patch)) => {
@@ -209,7 +208,7 @@ pub fn merge(target: &mut Value, patch: &Value) {
     }
 }
 
-/// A Deployment whose pods have the label `app` with its name.
+/// A Deployment whose pods have its name as their `app` label.
 #[derive(Clone)]
 pub struct Workload {
     name: String,
@@ -218,29 +217,27 @@ pub struct Workload {
     pods: Api<Pod>,
 }
 
-/// What a test wants to know of a pod.
+/// The pod fields that tests use most.
 #[derive(Debug, Clone)]
 pub struct PodInfo {
-    /// Its name.
     pub name: String,
-    /// Its UID.
     pub uid: String,
-    /// The node it is bound to, empty before.
+    /// The pod's node, or empty if it is not scheduled.
     pub node: String,
-    /// Its `10.A.x.y` address, empty before it has one.
+    /// The pod's `10.A.x.y` address, or empty if it has none yet.
     pub address: String,
-    /// Its Ready condition.
+    /// Whether the Ready condition is true.
     pub ready: bool,
-    /// Whether it was asked to go.
+    /// Whether the pod has a deletion timestamp.
     pub terminating: bool,
-    /// Its `pod-template-hash`, which says of which ReplicaSet it is.
+    /// The `pod-template-hash` label, which identifies the pod's ReplicaSet.
     pub hash: String,
-    /// The whole object.
+    /// The full object.
     pub pod: Pod,
 }
 
 impl PodInfo {
-    /// How often its containers were started again.
+    /// Returns the total restart count of the pod's containers.
     pub fn restarts(&self) -> i32 {
         let statuses = self.pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
         statuses.map(|status| status.restart_count).sum()
@@ -269,7 +266,7 @@ impl From<Pod> for PodInfo {
 }
 
 impl Workload {
-    /// The Deployment of that name, which may have been made by other means.
+    /// Returns a handle for an existing Deployment, however it was created.
     pub fn of(namespace: &Namespace, name: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -279,24 +276,23 @@ impl Workload {
         }
     }
 
-    /// The Deployment's name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The Deployment as it is.
+    /// Returns the Deployment's current state.
     ///
     /// # Errors
-    /// When it is gone.
+    /// If the Deployment does not exist.
     pub async fn deployment(&self) -> anyhow::Result<Deployment> {
         let found = self.deployments.get(&self.name).await;
         found.with_context(|| format!("Deployment {}", self.name))
     }
 
-    /// Waits until the rollout is complete by the rule of `kubectl rollout status`, every replica available.
+    /// Waits until the rollout is complete, as defined by `kubectl rollout status`, and every replica is available.
     ///
     /// # Errors
-    /// When it is not `within` that time, with what is missing.
+    /// If that does not happen `within` the timeout.
     pub async fn available(&self, within: Duration) -> anyhow::Result<Deployment> {
         let what = format!("Deployment {} to be available", self.name);
         let check = async || {
@@ -317,20 +313,20 @@ impl Workload {
         Ok(())
     }
 
-    /// The Deployment as it is.
+    /// Returns the Deployment if its rollout is complete, as defined by `kubectl rollout status`.
     ///
     /// # Errors
-    /// When it is gone, or its rollout is not complete by the rule of `kubectl rollout status`, with what is missing.
+    /// If the Deployment does not exist, or its rollout is incomplete.
     pub async fn complete(&self) -> anyhow::Result<Deployment> {
         let deployment = self.deployment().await?;
         ensure_complete(&deployment)?;
         Ok(deployment)
     }
 
-    /// Its pods: those that stay before those that go, each group by age and name.
+    /// Returns the Deployment's pods, with terminating pods last. Each group is sorted by age, then name.
     ///
     /// # Errors
-    /// When the API server does not answer.
+    /// If the request fails.
     pub async fn pods(&self) -> anyhow::Result<Vec<PodInfo>> {
         let list = self.pods.list(&self.mine()).await?;
         let mut pods: Vec<PodInfo> = list.items.into_iter().map(PodInfo::from).collect();
@@ -341,10 +337,10 @@ impl Workload {
         Ok(pods)
     }
 
-    /// Its one Ready pod.
+    /// Returns the Deployment's only pod, ignoring terminating pods.
     ///
     /// # Errors
-    /// When there are none or several that were not asked to go, or the one is not Ready.
+    /// If there is not exactly one such pod, or it is not Ready.
     pub async fn only_pod(&self) -> anyhow::Result<PodInfo> {
         let mut staying = self.pods().await?;
         staying.retain(|pod| !pod.terminating);
@@ -352,33 +348,33 @@ impl Workload {
         match staying.as_slice() {
             [pod] if pod.ready => Ok(pod.clone()),
             [pod] => bail!("the pod {} is not Ready", pod.name),
-            _ => bail!("not one pod of {} but {}: {names:?}", self.name, names.len()),
+            _ => bail!("expected one pod of {}, found {}: {names:?}", self.name, names.len()),
         }
     }
 
-    /// Its ReplicaSets, oldest first.
+    /// Returns the Deployment's ReplicaSets, oldest first.
     ///
     /// # Errors
-    /// When the API server does not answer.
+    /// If the request fails.
     pub async fn replica_sets(&self) -> anyhow::Result<Vec<ReplicaSet>> {
         let mut sets = self.replica_sets.list(&self.mine()).await?.items;
         sets.sort_by_key(|set| (set.metadata.creation_timestamp.clone(), set.name_any()));
         Ok(sets)
     }
 
-    /// Merges this into the Deployment.
+    /// Applies a merge patch to the Deployment.
     ///
     /// # Errors
-    /// When the API server refuses it.
+    /// If the API server rejects the patch.
     pub async fn patch(&self, patch: Value) -> anyhow::Result<Deployment> {
         let patched = self.deployments.patch(&self.name, &PatchParams::default(), &Patch::Merge(patch)).await;
         patched.with_context(|| format!("cannot patch the Deployment {}", self.name))
     }
 
-    /// A release of the user's own: a change of the pods' template.
+    /// Starts a rollout by changing the pod template, as a user would.
     ///
     /// # Errors
-    /// When the API server refuses it.
+    /// If the API server rejects the patch.
     pub async fn release(&self, version: &str) -> anyhow::Result<Deployment> {
         let annotations = json!({ "example.com/version": version });
         self.patch(json!({ "spec": { "template": { "metadata": { "annotations": annotations } } } })).await
@@ -387,7 +383,7 @@ impl Workload {
     /// Sets the number of replicas.
     ///
     /// # Errors
-    /// When the API server refuses it.
+    /// If the API server rejects the patch.
     pub async fn scale(&self, replicas: i32) -> anyhow::Result<Deployment> {
         self.patch(json!({ "spec": { "replicas": replicas } })).await
     }
@@ -397,13 +393,13 @@ impl Workload {
     }
 }
 
-/// The rule of `kubectl rollout status` (kubectl, `pkg/polymorphichelpers/rollout_status.go`).
+/// Applies the rule of `kubectl rollout status` (kubectl, `pkg/polymorphichelpers/rollout_status.go`).
 fn ensure_complete(deployment: &Deployment) -> anyhow::Result<()> {
     let wanted = deployment.spec.replicas.unwrap_or(1);
     let status = deployment.status.clone().unwrap_or_default();
     let updated = status.updated_replicas.unwrap_or(0);
-    ensure!(status.observed_generation >= deployment.metadata.generation, "its last change was not yet seen");
-    ensure!(updated >= wanted, "{updated} of {wanted} replicas are of the newest template");
+    ensure!(status.observed_generation >= deployment.metadata.generation, "the latest generation is not observed yet");
+    ensure!(updated >= wanted, "{updated} of {wanted} replicas are updated");
     let total = status.replicas.unwrap_or(0);
     ensure!(total <= updated, "{} old replicas are still there", total - updated);
     let available = status.available_replicas.unwrap_or(0);

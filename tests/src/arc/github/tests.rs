@@ -35,7 +35,7 @@ fn a_job_whose_pod_goes_is_lost_and_a_finished_one_is_not() {
     github.start_job("replaced").unwrap();
     assert!(github.finish_job("replaced", None).is_err());
     let expected = [
-        "evicted ran job 1001: its pod goes",
+        "evicted ran job 1001: its pod was deleted",
         "replaced ran job 1002: another pod has its name",
         "replaced ran job 1004: its pod is gone",
     ];

@@ -21,7 +21,7 @@ fn request(requester: &str, intent: &str) -> EvictionRequest {
     serde_json::from_value(json!({"spec": {"target": target, "requester": requester, "intent": intent}})).unwrap()
 }
 
-/// Steps until nothing changes; between steps `act` does what others do.
+/// Applies status updates until nothing changes.
 fn run(requests: &[EvictionRequest], pod: Option<&Pod>, status: &Value, now: Timestamp) -> Value {
     let mut eviction: Eviction =
         serde_json::from_value(json!({"spec": {"target": {"pod": {"name": "web", "uid": "p"}}}, "status": status}))

@@ -32,5 +32,5 @@ fn a_decision_without_what_is_asked_of_it_is_an_error() {
     std::fs::write(&log, format!("{}\n", json!({ "message": MESSAGE, "command": "Empty/1: delete" }))).unwrap();
     let read = read(&log);
     std::fs::remove_file(&log).unwrap();
-    assert!(format!("{:#}", read.unwrap_err()).starts_with("no decision: "));
+    assert!(format!("{:#}", read.unwrap_err()).starts_with("invalid decision: "));
 }

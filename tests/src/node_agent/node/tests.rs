@@ -16,7 +16,7 @@ fn a_whole_status_is_left_alone_and_any_other_made_whole() {
         ("not ready", json!({ "conditions": unknown, "addresses": ours, "capacity": capacity }), false),
         ("no capacity", json!({ "conditions": ready, "addresses": ours }), false),
         ("stale address", json!({ "conditions": ready, "capacity": capacity }), false),
-        ("whole", json!({ "conditions": ready, "addresses": ours, "capacity": capacity }), true),
+        ("complete", json!({ "conditions": ready, "addresses": ours, "capacity": capacity }), true),
     ] {
         assert_eq!(missing_status(&node(&status), address).is_none(), whole, "{why}");
     }

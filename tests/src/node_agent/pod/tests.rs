@@ -5,9 +5,9 @@ fn a_grace_period_can_only_be_shortened() {
     let now = Instant::now();
     let in_seconds = |seconds| Some(now + Duration::from_secs(seconds));
     for (why, known, deadline, expected) in [
-        ("not asked to go", None, None, None),
-        ("asked to go", None, in_seconds(30), in_seconds(30)),
-        ("asked again, sooner", in_seconds(30), in_seconds(5), in_seconds(5)),
+        ("not deleted", None, None, None),
+        ("deleted", None, in_seconds(30), in_seconds(30)),
+        ("deleted again with a shorter grace period", in_seconds(30), in_seconds(5), in_seconds(5)),
         ("an update later on", in_seconds(5), in_seconds(6), in_seconds(5)),
         ("an older state", in_seconds(5), None, in_seconds(5)),
     ] {

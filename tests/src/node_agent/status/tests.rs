@@ -37,7 +37,7 @@ fn the_phase_follows_the_containers() {
 #[test]
 fn only_a_ready_condition_that_says_otherwise_contradicts() {
     for (why, conditions, ready, expected) in [
-        ("nothing said", json!([]), true, false),
+        ("no conditions", json!([]), true, false),
         ("the same", json!([{ "type": "Ready", "status": "True" }]), true, false),
         ("set to False by another", json!([{ "type": "Ready", "status": "False" }]), true, true),
         ("set to True by another", json!([{ "type": "Ready", "status": "True" }]), false, true),

@@ -12,7 +12,7 @@ fn files_are_written_whole_and_left_alone_when_unchanged() {
     assert_eq!(first, "1");
     assert_eq!(write("1"), ("1".to_owned(), written));
     assert_eq!(write("2").0, "2");
-    assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 3, "nothing is left but a version, its link and a file's");
+    assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 3, "only one version and two symlinks remain");
     std::fs::remove_dir_all(&folder).unwrap();
 }
 

@@ -1,4 +1,4 @@
-//! Each fault that a soak looks for is found, and what looks like one is not.
+//! Checks that each violation is detected, and that similar harmless cases are not reported.
 
 use serde_json::json;
 
@@ -10,7 +10,7 @@ fn at(second: i64) -> Timestamp {
     Timestamp::from_second(1_796_047_200 + second).unwrap()
 }
 
-/// A write by somebody, which succeeded.
+/// Builds a successful write.
 fn write(second: i64, user: &str, verb: &str, resource: &str, name: &str) -> Write {
     Write {
         at: at(second),
@@ -33,7 +33,7 @@ fn eviction(second: i64, pod: &str, code: u16, message: &str) -> Write {
     Write { code, message, ..write(second, "admin", "create", "pods/eviction", pod) }
 }
 
-/// The annotations of a Deployment that was restarted for these victims; `!` before one: put back again.
+/// Builds the annotations of a Deployment that was restarted for these pods. A leading `!` marks a rollback.
 fn annotations(victims: &[&str]) -> Value {
     let record =
         |victim: &&str| json!({ "victim": victim.trim_start_matches('!'), "rolledBack": victim.starts_with('!') });
@@ -66,12 +66,12 @@ fn a_second_restart_for_one_victim_is_found_in_the_log_or_by_the_revision() {
     for (name, writes, end, expected) in [
         ("one each", vec![restart(1, &["v1"]), restart(2, &["v1", "v2"])], deployment("3", &["v1", "v2"]), vec![]),
         ("two for one", vec![restart(1, &["v1"]), restart(2, &["v1"])], deployment("3", &["v1"]), double),
-        ("the second was refused", vec![restart(1, &["v1"]), refused], deployment("2", &["v1"]), vec![]),
+        ("the second was rejected", vec![restart(1, &["v1"]), refused], deployment("2", &["v1"]), vec![]),
         ("the second was a dry run", vec![restart(1, &["v1"]), dry], deployment("2", &["v1"]), vec![]),
-        ("somebody else's", vec![restart(1, &["v1"]), of_somebody], deployment("2", &["v1"]), vec![]),
+        ("by another user", vec![restart(1, &["v1"]), of_somebody], deployment("2", &["v1"]), vec![]),
         ("not in the log, and in the record", vec![], deployment("2", &["v1"]), vec![]),
         ("not in the log", vec![restart(1, &["v1"])], deployment("3", &["v1"]), vec![(Law::DoubleRestart, "web")]),
-        ("put back", vec![restart(1, &["v1"]), restart(2, &["!v1"])], deployment("3", &["!v1"]), vec![]),
+        ("rolled back", vec![restart(1, &["v1"]), restart(2, &["!v1"])], deployment("3", &["!v1"]), vec![]),
     ] {
         assert_eq!(laws(&double_restarts(&writes, &[end])), expected, "{name}");
     }
@@ -101,8 +101,8 @@ fn refusals_after_the_deadline_are_found_and_a_late_release_only_where_nothing_w
     let fault = |from, to| Window { from: at(from), to: at(to), api_server: false };
     let late = vec![(Law::PastDeadline, "web-1")];
     for (name, writes, hold, faults, expected) in [
-        ("refused in time", vec![eviction(60, "web-1", 429, by_belay)], hold(60, Some(61)), vec![], vec![]),
-        ("refused late", vec![eviction(63, "web-1", 429, by_belay)], hold(60, Some(61)), vec![], late.clone()),
+        ("denied in time", vec![eviction(60, "web-1", 429, by_belay)], hold(60, Some(61)), vec![], vec![]),
+        ("denied late", vec![eviction(63, "web-1", 429, by_belay)], hold(60, Some(61)), vec![], late.clone()),
         ("by a budget", vec![eviction(63, "web-1", 429, "a budget")], hold(60, Some(61)), vec![], vec![]),
         ("another pod", vec![eviction(63, "web-2", 429, by_belay)], hold(60, Some(61)), vec![], vec![]),
         ("released late", vec![], hold(60, Some(80)), vec![], late.clone()),
@@ -136,22 +136,22 @@ fn a_lost_request_is_of_endpoints_only_where_the_control_plane_died_before_it_to
     let told = |second| write(second, "endpointslice-controller", "update", "endpointslices", "web-x7");
     let dies = |second, api_server| Window { from: at(second), to: at(second + 9), api_server };
     for (name, writes, fault, expected) in [
-        ("it died and told nobody", vec![goes.clone()], dies(11, true), true),
+        ("killed without an update", vec![goes.clone()], dies(11, true), true),
         ("evicted", vec![eviction(10, "web-1", 201, "")], dies(11, true), true),
-        ("told before it died", vec![goes.clone(), told(11)], dies(12, true), false),
+        ("updated before the kill", vec![goes.clone(), told(11)], dies(12, true), false),
         ("killed before the watch event was sent", vec![goes.clone(), told(11)], dies(11, true), true),
         ("Belay was killed during the write", vec![goes.clone(), told(11)], dies(11, false), false),
-        ("told after it was back, too late", vec![goes.clone(), told(21)], dies(11, true), true),
-        ("told a moment before the request", vec![goes.clone(), told(15)], dies(11, true), true),
-        ("told well before the request", vec![goes.clone(), told(13)], dies(11, true), false),
-        ("told late, though it never died", vec![goes.clone(), told(15)], dies(11, false), false),
+        ("updated too late, after recovery", vec![goes.clone(), told(21)], dies(11, true), true),
+        ("updated just before the request", vec![goes.clone(), told(15)], dies(11, true), true),
+        ("updated well before the request", vec![goes.clone(), told(13)], dies(11, true), false),
+        ("updated late without an outage", vec![goes.clone(), told(15)], dies(11, false), false),
         ("of another Service", vec![goes.clone(), Write { name: "web2-x".into(), ..told(11) }], dies(12, true), true),
         ("only Belay died", vec![goes.clone()], dies(11, false), false),
         ("it died long before", vec![eviction(12, "web-1", 201, "")], dies(2, true), false),
         ("only its API server was back", vec![eviction(10, "web-1", 201, "")], dies(2, true), true),
         ("its controllers were back too", vec![goes.clone()], dies(2, true), false),
         ("it died after", vec![goes], dies(18, true), false),
-        ("the pod was not asked to go", vec![], dies(11, true), false),
+        ("the pod was not deleted", vec![], dies(11, true), false),
     ] {
         assert_eq!(is_of_endpoints(&writes, &[fault], "web", "web-1", at(16)), expected, "{name}");
     }
@@ -165,7 +165,7 @@ fn evictions_are_counted_by_their_answers_and_those_that_nobody_was_asked_about_
         [eviction(1, "web-1", 429, "belay: holding web-1"), unanswered, open, write(5, "x", "patch", "pods", "y")];
     assert_eq!(evictions(&writes), Evictions { asked: 3, held: 1, unanswered: 1, passed: 1 });
     assert_eq!(laws(&failed_open(&writes, 1)), [(Law::FailedOpen, "web-1")]);
-    assert_eq!(failed_open(&writes, 3), [], "a standby entry has answered");
+    assert_eq!(failed_open(&writes, 3), [], "a standby entry responded");
 }
 
 #[test]

@@ -30,7 +30,7 @@ fn a_long_plan_has_every_target_and_every_fault() {
         scenes.iter().flat_map(|scene| &scene.drains).filter_map(|drain| drain.setback).collect();
     assert_eq!(setbacks.len(), 6, "{setbacks:?}");
     let late = |scene: &&Scene| scene.drains.iter().any(|drain| drain.target == Target::Late);
-    assert!(scenes.iter().filter(late).all(|scene| scene.late), "a target that is not there");
+    assert!(scenes.iter().filter(late).all(|scene| scene.late), "a drain targets a workload that does not exist");
     let faults: BTreeSet<_> = Faults::of_seed(1).take(200).map(|fault| fault.kind.word()).collect();
     assert_eq!(faults.len(), 9, "{faults:?}");
 }

@@ -14,10 +14,10 @@ fn whole() -> Tally {
 fn a_run_is_clean_when_all_was_done_and_nothing_broken() {
     assert!(whole().is_clean());
     assert!(!Tally { planned: 3, ..whole() }.is_clean(), "a drain is missing");
-    assert!(!Tally { requests: 0, ..whole() }.is_clean(), "nobody would have noticed a lost request");
+    assert!(!Tally { requests: 0, ..whole() }.is_clean(), "no requests were sent");
     assert!(!Tally { evictions: Evictions::default(), ..whole() }.is_clean(), "nothing was held");
     let many = Tally { planned: STRUCK, drains: [(Target::Single, STRUCK)].into(), ..whole() };
-    assert!(!many.is_clean(), "nothing was broken");
+    assert!(!many.is_clean(), "no fault was injected");
     assert!(Tally { faults: [("leader", 1)].into(), ..many }.is_clean());
     for law in Law::ALL {
         let mut broken = whole();

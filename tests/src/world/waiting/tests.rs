@@ -19,7 +19,7 @@ fn waits_until_it_holds() {
 fn a_timeout_names_what_was_awaited_and_the_last_reason() {
     let never: anyhow::Result<()> =
         block_on(eventually("rain", Duration::from_secs(1), async || anyhow::bail!("the sky is blue")));
-    assert_eq!(format!("{:#}", never.unwrap_err()), "not within 1s: rain: the sky is blue");
+    assert_eq!(format!("{:#}", never.unwrap_err()), "timed out after 1s waiting for: rain: the sky is blue");
 }
 
 #[test]
@@ -31,7 +31,7 @@ fn an_answer_that_never_comes_does_not_outlast_the_deadline() {
         }
         std::future::pending().await
     }));
-    assert_eq!(format!("{:#}", never.unwrap_err()), "not within 1s: rain: the sky is blue");
+    assert_eq!(format!("{:#}", never.unwrap_err()), "timed out after 1s waiting for: rain: the sky is blue");
 }
 
 #[test]
@@ -42,6 +42,6 @@ fn what_should_stay_is_told_when_it_goes() {
         anyhow::ensure!(left > 0, "the bulb broke");
         Ok(())
     }));
-    assert_eq!(format!("{:#}", gone.unwrap_err()), "no longer after 0.2 s: the light: the bulb broke");
+    assert_eq!(format!("{:#}", gone.unwrap_err()), "no longer true after 0.2 s: the light: the bulb broke");
     block_on(throughout("the sun", Duration::from_secs(10), async || Ok(()))).unwrap();
 }
