@@ -1,4 +1,7 @@
-# A node group with four GPUs a node, a new DaemonSet that claims one of them, and four pending pods that claim two each.
+# Example input for `belay fit`, `belay template` and `belay plan`. Pass it with --from; do not apply it to a cluster.
+#
+# The node group `gpu` has one node with four GPUs. A new DaemonSet claims one GPU on every node. Four pending pods
+# claim two GPUs each, so they need three new nodes.
 ---
 apiVersion: v1
 kind: Node
