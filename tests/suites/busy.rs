@@ -1,7 +1,6 @@
-//! The busy hints switched on, off and on again: what was there before, and what is left after.
+//! Tests for enabling and disabling busy hints in a running cluster.
 //!
-//! A release is one for the whole cluster, so these have a cluster of their own and run one after another
-//! (see [`stage`]).
+//! A Helm release affects the whole cluster, so these tests run sequentially on a dedicated cluster (see [`stage`]).
 
 mod leaving;
 mod mistakes;

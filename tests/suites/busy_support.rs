@@ -1,4 +1,4 @@
-//! Words that the tests of the busy hints share: the rules that they are run with, and what a pod is told as.
+//! Busy rules and hint assertions shared by the busy hint tests.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -16,14 +16,14 @@ use crate::support::SOON;
 /// Every preset of the chart.
 pub(crate) const PRESETS: [&str; 6] = ["arc", "agones", "gitlab-runner", "tekton", "argo-workflows", "buildkite"];
 
-/// The definitions of the owners that the presets name.
+/// The CRDs of the owner kinds that the presets use.
 pub(crate) const SYSTEMS: [&str; 3] =
     [arc::CRDS, include_str!("../fixtures/crds/agones.dev.yaml"), include_str!("../fixtures/crds/tekton.dev.yaml")];
 
-/// The label by which a pod chooses one of the rules below.
+/// The label that selects one of the test rules.
 pub(crate) const RULE: &str = "test.belay.dev/rule";
 
-/// The label that says what a pod of such a rule does: `working`, `starting`, `ending`, `broken`, anything else.
+/// The label that sets a pod's state: `working`, `starting`, `ending` or `broken`. Any other value means idle.
 pub(crate) const DOING: &str = "doing";
 
 pub(crate) const SAFE: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
@@ -40,28 +40,28 @@ pub(crate) const RECORD: &str = "belay.dev/managed";
 
 const KEYS: [&str; 8] = [SAFE, KARPENTER, DESCHEDULER, COST, BUSY, CAST, OCEAN, SINCE];
 
-/// Stands for any time in [`Marks`].
+/// Placeholder for any timestamp in [`Marks`].
 pub(crate) const SOMETIME: &str = "(a time)";
 
-/// Keys and values that a pod bears; those of labels begin with `label:`.
+/// The hints on a pod. Label keys have the prefix `label:`.
 pub(crate) type Marks = BTreeMap<&'static str, String>;
 
-/// What an idle, starting or done pod is told as by default.
+/// The default hints of an idle, starting or done pod.
 pub(crate) const IDLE: &[(&str, &str)] = &[(SAFE, "true")];
 
-/// What a busy pod is told as by default.
+/// The default hints of a busy pod.
 pub(crate) const WORKING: &[(&str, &str)] =
     &[(SAFE, "false"), (KARPENTER, "true"), (DESCHEDULER, "true"), (BUSY, "true"), (SINCE, SOMETIME)];
 
-/// Nothing.
+/// No hints.
 pub(crate) const NOTHING: &[(&str, &str)] = &[];
 
-/// The chart's values for these tests: all presets, and rules of the tests' own.
+/// Returns chart values with all presets and the test rules.
 pub(crate) fn values() -> anyhow::Result<Value> {
     Ok(json!({ "busyHints": {
         "enabled": true,
         "presets": PRESETS,
-        // Each test would have to wait for it; a rule below has one.
+        // Avoids a wait in every test. The `arc-grace` rule covers startupGrace.
         "presetOverrides": { "arc": { "startupGrace": "0s" } },
         "rules": rules()?,
     } }))
@@ -88,7 +88,7 @@ fn rules() -> anyhow::Result<Value> {
     ]))
 }
 
-/// A rule whose pods say by a label what they do.
+/// Returns a rule that reads the pod's state from a label.
 fn by_label(name: &str, more: &Value) -> Value {
     let doing = |value: &str| format!("has(pod.metadata.labels.{DOING}) && pod.metadata.labels.{DOING} == '{value}'");
     let mut rule = json!({
@@ -98,7 +98,7 @@ fn by_label(name: &str, more: &Value) -> Value {
             { "state": "Done", "when": doing("ending") },
             { "state": "Busy", "when": doing("working") },
             { "state": "Starting", "when": doing("starting") },
-            // No number: an expression that fails, as one does that reads what is not there.
+            // The value is not a number, so the expression fails, as it would on a missing field.
             { "state": "Busy", "when": format!("{} && int(pod.metadata.labels.{DOING}) > 0", doing("broken")) },
         ],
     });
@@ -106,7 +106,7 @@ fn by_label(name: &str, more: &Value) -> Value {
     rule
 }
 
-/// The preset's rule for runners, for those that have one label more, and with other settings.
+/// Returns the `arc` preset's rule with different settings, for runners that have an additional label.
 fn like_arc(name: &str, more: &Value) -> anyhow::Result<Value> {
     let mut rule = preset("arc")?.swap_remove(0);
     let with = json!({
@@ -117,7 +117,7 @@ fn like_arc(name: &str, more: &Value) -> anyhow::Result<Value> {
     Ok(rule)
 }
 
-/// The rules of a preset, as they are in the chart.
+/// Reads a preset's rules from the chart.
 pub(crate) fn preset(name: &str) -> anyhow::Result<Vec<Value>> {
     let own = Path::new(env!("CARGO_MANIFEST_DIR"));
     let path = own.join("../charts/belay/files/presets").join(format!("{name}.yaml"));
@@ -125,35 +125,35 @@ pub(crate) fn preset(name: &str) -> anyhow::Result<Vec<Value>> {
     serde_saphyr::from_str(&text).with_context(|| format!("{} holds no rules", path.display()))
 }
 
-/// A template for runners that one of the rules above governs.
+/// Returns a runner template that selects one of the test rules.
 pub(crate) fn governed_by(rule: &str) -> Value {
     json!({ "metadata": { "labels": { RULE: rule } } })
 }
 
-/// Creates a pod that says by a label what it does; the answer is what the API server made of it.
+/// Creates a pod whose state is set by a label, and returns the pod after admission.
 pub(crate) async fn worker(ns: &Namespace, name: &str, rule: &str, doing: &str) -> anyhow::Result<PodInfo> {
     let labels = json!({ RULE: rule, DOING: doing });
     ns.pod(json!({ "metadata": { "name": name, "labels": labels }, "spec": { "restartPolicy": "Never" } })).await
 }
 
-/// Lets a pod say that it does something else.
+/// Changes the label that sets the pod's state.
 pub(crate) async fn does(ns: &Namespace, pod: &str, doing: &str) -> anyhow::Result<()> {
     patch_metadata(ns, pod, json!({ "labels": { DOING: doing } })).await
 }
 
-/// Changes a pod's labels or annotations as somebody who is not Belay.
+/// Patches a pod's labels or annotations as a client other than Belay.
 pub(crate) async fn patch_metadata(ns: &Namespace, pod: &str, metadata: Value) -> anyhow::Result<()> {
     let patch = Patch::Merge(json!({ "metadata": metadata }));
     ns.api::<Pod>().patch(pod, &PatchParams::default(), &patch).await?;
     Ok(())
 }
 
-/// What others read of a pod, whoever wrote it.
+/// Returns the hints on a pod, regardless of who set them.
 pub(crate) fn marks(pod: &PodInfo) -> Marks {
     KEYS.iter().filter_map(|key| Some((*key, mark(pod, key)?))).collect()
 }
 
-/// One of a pod's labels or annotations.
+/// Returns a label or annotation of a pod.
 pub(crate) fn mark(pod: &PodInfo, key: &str) -> Option<String> {
     let metadata = &pod.pod.metadata;
     match key.strip_prefix("label:") {
@@ -162,14 +162,13 @@ pub(crate) fn mark(pod: &PodInfo, key: &str) -> Option<String> {
     }
 }
 
-/// What Belay says that it wrote on a pod.
+/// Returns the values that Belay recorded as its own on a pod.
 pub(crate) fn record(pod: &PodInfo) -> anyhow::Result<BTreeMap<String, Option<String>>> {
     let Some(text) = mark(pod, RECORD) else { return Ok(BTreeMap::new()) };
     serde_json::from_str(&text).with_context(|| format!("the record is {text:?}"))
 }
 
-/// The pod bears exactly these marks of Belay's, all recorded as they are, and these of somebody else's, of which
-/// none is.
+/// Checks that the pod has exactly the hints `ours` and `theirs`, and that only `ours` are recorded as Belay's.
 pub(crate) fn ensure_told(pod: &PodInfo, ours: &[(&str, &str)], theirs: &[(&str, &str)]) -> anyhow::Result<()> {
     let (present, record) = (marks(pod), record(pod)?);
     let recorded: BTreeMap<String, Option<String>> = present
@@ -180,24 +179,24 @@ pub(crate) fn ensure_told(pod: &PodInfo, ours: &[(&str, &str)], theirs: &[(&str,
     let mut shown = present;
     if let Some(since) = shown.get_mut(SINCE) {
         let time: Timestamp = since.parse().with_context(|| format!("{SINCE} is {since:?}"))?;
-        ensure!(time <= clock::now(), "{SINCE} is {since}, which is to come");
+        ensure!(time <= clock::now(), "{SINCE} is {since}, which is in the future");
         SOMETIME.clone_into(since);
     }
     let expected: BTreeMap<&str, String> =
         ours.iter().chain(theirs).map(|(key, value)| (*key, (*value).to_owned())).collect();
-    ensure!(shown == expected, "{} bears {shown:?}, not {expected:?}", pod.name);
+    ensure!(shown == expected, "{} has {shown:?}, expected {expected:?}", pod.name);
     ensure!(record == recorded, "{} has the record {record:?}, not {recorded:?}", pod.name);
     Ok(())
 }
 
-/// Waits until a pod is told just so.
+/// Waits until [`ensure_hints`] passes for a pod.
 pub(crate) async fn told(
     ns: &Namespace,
     pod: &str,
     ours: &[(&str, &str)],
     theirs: &[(&str, &str)],
 ) -> anyhow::Result<PodInfo> {
-    ns.eventually(&format!("{pod} is told {ours:?}"), SOON, async || {
+    ns.eventually(&format!("{pod} has the hints {ours:?}"), SOON, async || {
         let info = ns.pod_info(pod).await?;
         ensure_told(&info, ours, theirs)?;
         Ok(info)
@@ -205,35 +204,35 @@ pub(crate) async fn told(
     .await
 }
 
-/// The names of the pods that Belay's programs changed, one for each write, in the order of the writes. Nothing else
-/// was tried.
+/// Returns the pod name of each successful write by Belay, in order. Fails if any write had an unexpected error.
 pub(crate) fn written(ns: &Namespace) -> anyhow::Result<Vec<String>> {
     for write in ns.pod_writes()?.iter().filter(|write| write.code >= 300) {
-        // Somebody else was faster, such as a kubelet: looked at again then.
+        // Another client, such as a kubelet, wrote first. Belay then reconciles the pod again.
         ensure!(matches!(write.code, 404 | 409), "{write:?}");
     }
     succeeded(ns)
 }
 
-/// As [`written`], whatever else was tried: an API server that has just started knows no roles yet, and refuses.
+/// Like [`written_pods`], but ignores all failed writes. A new API server rejects writes until it has loaded RBAC.
 pub(crate) fn succeeded(ns: &Namespace) -> anyhow::Result<Vec<String>> {
     let writes = ns.pod_writes()?.into_iter().filter(|write| write.code < 300 && !write.dry_run);
     Ok(writes.map(|write| write.name).collect())
 }
 
-/// A refused eviction.
+/// A denied eviction.
 #[derive(Debug)]
 pub(crate) struct Refusal {
-    /// The word for the reason.
+    /// The reason in the status details.
     pub(crate) cause: String,
-    /// What a drainer says.
+    /// The message that an eviction client prints.
     pub(crate) message: String,
 }
 
-/// Asks for the eviction of a pod, as a client that neither cordons nor retries; nothing where it passed. Only who is told
-/// that a replica has not yet seen the pod as it is asks again: that is about the replica's watch, and not an answer.
+/// Requests a pod's eviction without cordoning its node. Returns `None` if the eviction is allowed.
+///
+/// Retries only on `NotSeenYet`, which means that the webhook replica's cache is out of date.
 pub(crate) async fn refusal(ns: &Namespace, pod: &str) -> anyhow::Result<Option<Refusal>> {
-    ns.eventually("the replicas see the pod as it is", SOON, async || {
+    ns.eventually("the webhook's cache has the pod", SOON, async || {
         let refusal = match ns.api::<Pod>().evict(pod, &EvictParams::default()).await {
             Ok(_) => return Ok(Ok(None)),
             Err(kube::Error::Api(status)) if status.code == 429 => {
@@ -249,7 +248,7 @@ pub(crate) async fn refusal(ns: &Namespace, pod: &str) -> anyhow::Result<Option<
     .await?
 }
 
-/// Asks for the eviction of a pod that is to be held for this reason.
+/// Requests a pod's eviction, and checks that it is denied with the reason `cause`.
 pub(crate) async fn held_as(ns: &Namespace, pod: &str, cause: &str) -> anyhow::Result<Refusal> {
     match refusal(ns, pod).await? {
         Some(refusal) if refusal.cause == cause => Ok(refusal),

@@ -1,7 +1,7 @@
-//! Certificates under load: whatever is renewed, rotated or restarted, no call of the API server fails.
+//! Certificates under load: no admission request fails during renewal, rotation or restarts.
 //!
-//! Every webhook has `failurePolicy: Fail` here, so that a call that does not get through is an error to the client and
-//! can be counted (see [`hammer`]). Each test has a cluster of its own: what is rotated is the whole cluster's.
+//! Every webhook has `failurePolicy: Fail`, so the client can count failed calls (see [`hammer`]). Rotation affects
+//! the whole cluster, so each test has a dedicated cluster.
 
 mod authorities;
 mod cert_manager;

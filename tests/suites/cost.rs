@@ -1,7 +1,7 @@
-//! Deletion costs, seen from outside: which pods real scale-downs take, what stands on pods, and who wrote what.
+//! Deletion cost tests: which pods real scale-downs delete, which costs pods have, and who wrote them.
 //!
-//! A release is one for the whole cluster and ranks all of its nodes, so these run one after another, each with nodes
-//! in a pool of its own, to which Belay is limited (see [`stage`]).
+//! A Helm release ranks nodes across the whole cluster, so these tests run sequentially. Belay is limited to a
+//! dedicated node pool (see [`stage`]).
 
 mod bind;
 mod explained;

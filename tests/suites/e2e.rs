@@ -1,8 +1,8 @@
-//! Belay from outside: real `kubectl drain`, real Deployments, played runners, Belay installed by its chart.
+//! End-to-end tests with real `kubectl drain` and Deployments, simulated runners, and Belay installed by its chart.
 //!
-//! These tests share one control plane and one Belay, and run in parallel, each in a namespace and on nodes of its
-//! own. What disturbs others (killed replicas, a restarted API server) is in `faults`, and what is about switching on
-//! and off in `busy`.
+//! These tests share one control plane and one Belay installation. They run in parallel, each with its own namespace
+//! and nodes. Tests that would disturb others, for example by killing replicas, are in `faults`. Tests that enable or
+//! disable hints are in `busy`.
 
 mod busy_arc;
 mod busy_drain;

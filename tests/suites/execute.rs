@@ -1,6 +1,6 @@
-//! The mode `Execute` beside the real Karpenter: pools shrink, and what fails is undone.
+//! `Execute` mode alongside the real Karpenter: pools shrink, and failed commands are undone.
 //!
-//! Each test has a cluster and a Karpenter of its own, since both concern all of a cluster's nodes.
+//! Belay and Karpenter both act on all nodes, so each test has its own cluster and Karpenter.
 
 mod leader;
 mod shrink;

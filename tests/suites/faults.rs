@@ -1,9 +1,10 @@
-//! What happens when parts of Belay, or what it stands on, die, hang, or may not do their work.
+//! Fault injection: Belay or the API server is killed, hangs or lacks a permission.
 //!
-//! Each fault is a real one: SIGKILL, SIGSTOP, an API server that is away, a right that is taken from a role. It
-//! would disturb every other test on its cluster, so these have a cluster of their own and run one after another
-//! (see [`stage`]). What must hold in all of them: a drain ends, a workload is restarted at most once for a victim,
-//! where Belay was there to hold the eviction, no request to the workload fails, and hints end true.
+//! The faults are real: SIGKILL, SIGSTOP, an API server outage, or a verb removed from a ClusterRole. They would
+//! disturb other tests, so these tests run sequentially on a dedicated cluster (see [`stage`]).
+//!
+//! Under every fault, the drain completes, a workload is restarted at most once per held pod, and hints become
+//! correct. If Belay held the eviction, no request to the workload fails.
 
 mod api_server;
 mod attack;

@@ -1,5 +1,5 @@
-//! `belay fit` and `belay template` on a real control plane: what they say of nodes that are not there yet comes true when
-//! these come. Each test has a control plane of its own, as the answers are about all of it.
+//! Checks the predictions of `belay fit` and `belay template` against nodes that are added later to a real control
+//! plane. The predictions cover the whole cluster, so each test has its own control plane.
 
 mod fresh_nodes;
 mod manifests;

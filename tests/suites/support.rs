@@ -1,4 +1,4 @@
-//! Words that the tests share.
+//! Helpers shared by the test suites.
 
 use std::time::Duration;
 
@@ -13,12 +13,10 @@ use serde_json::Value;
 
 use crate::busy_support;
 
-/// Long enough for anything that happens within seconds on an idle machine; the tests run beside each other on two
-/// cores.
+/// Timeout for anything that takes seconds on an idle machine. The tests run concurrently on two cores.
 pub(crate) const SOON: Duration = Duration::from_mins(1);
 
-/// A test in a namespace of its own, with the Belay that all tests of this kind share: everything is on, and the
-/// systems are there that the presets are for.
+/// Runs a test in a new namespace, with a shared Belay installation that has all presets and their CRDs.
 pub(crate) fn test_with_belay(name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>) {
     test(name, async |ns: &Namespace| {
         for definitions in busy_support::SYSTEMS {
@@ -29,8 +27,8 @@ pub(crate) fn test_with_belay(name: &str, body: impl AsyncFnOnce(&Namespace) -> 
     });
 }
 
-/// Creates the Deployment `web`, protects it by a policy with these further lines, and waits until both are seen; with
-/// its only pod, the victim to be.
+/// Creates a Deployment and a HandoverPolicy with the additional lines `spec`, and waits until it is protected.
+/// Returns the workload and its only pod.
 pub(crate) async fn protected_web(web: Web<'_>, spec: &str) -> anyhow::Result<(Workload, PodInfo)> {
     let ns = web.namespace();
     let web = web.create().await?;
@@ -41,12 +39,12 @@ pub(crate) async fn protected_web(web: Web<'_>, spec: &str) -> anyhow::Result<(W
     Ok((web, victim))
 }
 
-/// The holds of the namespace.
+/// Returns the EvictionHolds in the namespace.
 pub(crate) async fn holds(ns: &Namespace) -> anyhow::Result<Vec<Value>> {
     ns.holds().await
 }
 
-/// The one hold of a victim.
+/// Returns a pod's EvictionHold. Fails unless there is exactly one.
 pub(crate) async fn hold_of(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<Value> {
     let all = holds(ns).await?;
     let mut found = all.into_iter().filter(|hold| hold["spec"]["victim"]["uid"] == *victim.uid);
@@ -55,7 +53,7 @@ pub(crate) async fn hold_of(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<
     Ok(hold)
 }
 
-/// Waits until the hold of a victim has this phase, and gives it back.
+/// Waits until a pod's EvictionHold has this phase, and returns it.
 pub(crate) async fn hold_in_phase(ns: &Namespace, victim: &PodInfo, phase: &str) -> anyhow::Result<Value> {
     ns.eventually(&format!("the hold of {} is {phase}", victim.name), SOON, async || {
         let hold = hold_of(ns, victim).await?;
@@ -65,14 +63,14 @@ pub(crate) async fn hold_in_phase(ns: &Namespace, victim: &PodInfo, phase: &str)
     .await
 }
 
-/// How many pod template changes of ours a Deployment has seen: the records on it.
+/// Returns how many restarts Belay has recorded on a Deployment.
 pub(crate) async fn restarts(ns: &Namespace, deployment: &str) -> anyhow::Result<usize> {
     let deployment = ns.get("deployment", deployment).await?;
     let records = deployment["metadata"]["annotations"]["belay.dev/handovers"].as_str().unwrap_or("[]");
     Ok(serde_json::from_str::<Vec<Value>>(records)?.len())
 }
 
-/// The Events on an object, as `reason: note`.
+/// Returns the Events on an object, as `reason: note`.
 pub(crate) async fn events(ns: &Namespace, object: &str) -> anyhow::Result<Vec<String>> {
     let all = ns.list("events.events.k8s.io").await?;
     let about = all.iter().filter(|event| event["regarding"]["name"] == *object);
@@ -80,7 +78,7 @@ pub(crate) async fn events(ns: &Namespace, object: &str) -> anyhow::Result<Vec<S
     Ok(about.map(|event| format!("{}: {}", text(&event["reason"]), text(&event["note"]))).collect())
 }
 
-/// As [`events`], once there is one of each of these reasons: an Event is written after what it tells of.
+/// Like [`events`], but waits for one of each reason, because an Event is written after the change it reports.
 pub(crate) async fn events_with(ns: &Namespace, object: &str, reasons: &[&str]) -> anyhow::Result<Vec<String>> {
     ns.eventually(&format!("Events {reasons:?} on {object}"), SOON, async || {
         let told = events(ns, object).await?;
@@ -92,9 +90,9 @@ pub(crate) async fn events_with(ns: &Namespace, object: &str, reasons: &[&str]) 
     .await
 }
 
-/// Asks for the eviction of a pod by its name, as a client that neither cordons nor retries.
+/// Requests a pod's eviction once, without cordoning its node.
 ///
-/// Gives back the refusal's message where it is held, `None` where it passed (or the pod is gone).
+/// Returns the denial message, or `None` if the eviction is allowed or the pod is gone.
 pub(crate) async fn evict(ns: &Namespace, pod: &str) -> anyhow::Result<Option<String>> {
     let pods: Api<Pod> = ns.api();
     match pods.evict(pod, &EvictParams::default()).await {
@@ -105,16 +103,16 @@ pub(crate) async fn evict(ns: &Namespace, pod: &str) -> anyhow::Result<Option<St
     }
 }
 
-/// Asks for the eviction of a pod again and again until it passes.
+/// Retries a pod's eviction until it is allowed.
 pub(crate) async fn evict_until_it_passes(ns: &Namespace, pod: &PodInfo) -> anyhow::Result<()> {
-    ns.eventually(&format!("the eviction of {} passes", pod.name), SOON, async || match evict(ns, &pod.name).await? {
+    ns.eventually(&format!("the eviction of {} succeeds", pod.name), SOON, async || match evict(ns, &pod.name).await? {
         None => Ok(()),
         Some(refusal) => bail!("{refusal}"),
     })
     .await
 }
 
-/// Waits until Belay has seen the workload protected by the policy, so that the next eviction meets it.
+/// Waits until Belay reports that the policy protects its workload, so that the next eviction is held.
 pub(crate) async fn protected(ns: &Namespace, policy: &str) -> anyhow::Result<()> {
     ns.protected(policy, SOON).await
 }
@@ -130,14 +128,14 @@ pub(crate) async fn condition(
     ns.policy_condition(policy, [kind, status, reason], SOON).await
 }
 
-/// When a pod became ready, in whole seconds.
+/// Returns when a pod became ready, with one-second precision.
 pub(crate) fn ready_since(pod: &Pod) -> Option<Timestamp> {
     let conditions = pod.status.as_ref()?.conditions.as_ref()?;
     let ready = conditions.iter().find(|condition| condition.type_ == "Ready" && condition.status == "True")?;
     Some(ready.last_transition_time.as_ref()?.0)
 }
 
-/// When a pod that is going was asked to go, in whole seconds: one grace period before its deletionTimestamp.
+/// Returns when a pod's deletion was requested, which is one grace period before its deletionTimestamp.
 pub(crate) fn asked_to_go(pod: &Pod) -> Option<Timestamp> {
     let grace = SignedDuration::from_secs(pod.metadata.deletion_grace_period_seconds.unwrap_or_default());
     Some(pod.metadata.deletion_timestamp.as_ref()?.0 - grace)

@@ -1,4 +1,4 @@
-//! Switched off or uninstalled: what Belay wrote goes with it, and nothing else does.
+//! Disabling hints or uninstalling Belay removes the values that Belay wrote, and no others.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::busy_support::{
     worker, written,
 };
 
-/// Labels and annotations, those of labels with `label:` before.
+/// Labels and annotations. Label keys have the prefix `label:`.
 type Metadata = BTreeMap<String, String>;
 
 #[test]
@@ -26,8 +26,8 @@ fn switching_the_hints_off_removes_what_belay_wrote_and_nothing_of_anybody_elses
         scene.is_left_with(ns, &left).await?;
         let quiet = written(ns)?.len();
         scene.lives_on_untold(ns).await?;
-        ensure!(written(ns)?.len() == quiet, "written after it was switched off: {:?}", &written(ns)?[quiet..]);
-        // And on again, as in any cluster that is at work; what somebody took over stays theirs.
+        ensure!(written(ns)?.len() == quiet, "writes after hints were disabled: {:?}", &written(ns)?[quiet..]);
+        // Enable hints again. A value that another client took over is not modified.
         belay.upgrade(crate::busy_support::values()?).await?;
         for runner in [&scene.busy, &scene.begun] {
             told(ns, runner, WORKING, &[]).await?;
@@ -53,12 +53,12 @@ fn uninstalling_removes_what_belay_wrote_and_nothing_of_anybody_elses() {
     });
 }
 
-/// Runners and pods in every state that there is.
+/// Runners and pods in every hint state.
 struct Scene<'a> {
     arc: Player<'a>,
     busy: String,
     idle: String,
-    /// Idle until Belay is away.
+    /// A runner that starts a job after Belay is disabled.
     begun: String,
     changed: String,
 }
@@ -76,8 +76,8 @@ impl<'a> Scene<'a> {
             arc.assign(runner, Listener::New).await?;
             told(ns, runner, WORKING, &[]).await?;
         }
-        // Stripped again and again: given up, which is in the record.
-        ns.eventually("a hint is given up", PATIENCE, async || {
+        // Remove the hint repeatedly, until Belay records that it stopped managing it.
+        ns.eventually("Belay stops managing the hint", PATIENCE, async || {
             let pod = ns.pod_info(&stripped).await?;
             if mark(&pod, KARPENTER).is_some() {
                 ns.kubectl(["annotate", "pod", &stripped, &format!("{KARPENTER}-")]).ok().await?;
@@ -86,18 +86,18 @@ impl<'a> Scene<'a> {
             Ok(())
         })
         .await?;
-        // Changed by somebody: theirs.
+        // A hint that another client changed belongs to that client.
         let changed = "changed".to_owned();
         worker(ns, &changed, "all-hints", "nothing").await?;
         patch_metadata(ns, &changed, json!({ "annotations": { SAFE: "false" } })).await?;
         told(ns, &changed, NOTHING, &[(SAFE, "false")]).await?;
-        // There before Belay was asked.
+        // A pod that is created with its own values.
         let own = json!({
             "name": "own", "annotations": { SAFE: "true" },
             "labels": { "test.belay.dev/rule": "all-hints", "belay.dev/busy": "no", "doing": "working" },
         });
         ns.pod(json!({ "metadata": own })).await?;
-        // Finished in its job.
+        // A pod that finishes while it is busy.
         worker(ns, "finished", "patient", "working").await?;
         ns.ready("finished", PATIENCE).await?;
         ns.cluster().finish_pod(ns.name(), "finished", 0)?;
@@ -111,7 +111,7 @@ impl<'a> Scene<'a> {
         Ok(Self { arc, busy, idle, begun, changed })
     }
 
-    /// What every pod is to be left with: all that is on it but what Belay says that it wrote.
+    /// Returns each pod's metadata without the values that Belay recorded as its own.
     async fn left(&self, ns: &Namespace) -> anyhow::Result<BTreeMap<String, Metadata>> {
         let mut left = BTreeMap::new();
         let mut ours = 0;
@@ -124,7 +124,7 @@ impl<'a> Scene<'a> {
             all.remove(RECORD);
             left.insert(pod.name, all);
         }
-        ensure!(ours >= 15, "only {ours} marks of ours: nothing to see here");
+        ensure!(ours >= 15, "only {ours} values were set by Belay, too few to test");
         Ok(left)
     }
 
@@ -134,11 +134,11 @@ impl<'a> Scene<'a> {
             let expected = expected.get(&pod.name).with_context(|| format!("{} is new", pod.name))?;
             ensure!(all == *expected, "{} is left with {all:#?}, not {expected:#?}", pod.name);
         }
-        ensure!(mark(&ns.pod_info("own").await?, BUSY).as_deref() == Some("no"), "the fixture has lost its point");
+        ensure!(mark(&ns.pod_info("own").await?, BUSY).as_deref() == Some("no"), "the user's label changed");
         Ok(())
     }
 
-    /// Jobs and runners come and go, and nobody tells of them or holds them.
+    /// Checks that new jobs and runners get no hints, and that their evictions are allowed.
     async fn lives_on_untold(&self, ns: &Namespace) -> anyhow::Result<()> {
         self.arc.assign(&self.begun, Listener::New).await?;
         let set = self.arc.set("later", &json!({})).await?;

@@ -1,4 +1,4 @@
-//! A rule with a mistake: an upgrade goes on and names it, a first installation is refused.
+//! A mistake in a busy rule is reported during an upgrade, and fails a first install.
 
 use anyhow::{Context as _, ensure};
 use belay_e2e::world::{Belay, Namespace};
@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::busy::stage::{PATIENCE, lifecycle, off};
 use crate::busy_support::PRESETS;
 
-/// Only the cluster has the schema that shows it.
+/// The expected message. Detecting this mistake requires the CRD schema from the cluster.
 const NAMED: &str = "rule typo: states[0] (Busy): owner.status has no field stat; did you mean state?";
 
 #[test]
@@ -22,7 +22,7 @@ fn a_field_that_the_owner_does_not_have_is_named_by_an_upgrade_and_ends_a_first_
     lifecycle("mistakes", &off(), async |ns: &Namespace, belay: &Belay| {
         belay.upgrade(values.clone()).await?;
         let get = |what: &str| ns.cluster().kubectl(["get", "--namespace=belay-system", "--no-headers", what]).ok();
-        ns.eventually("the controller names it, and none of a preset", PATIENCE, async || {
+        ns.eventually("only this mistake is reported", PATIENCE, async || {
             let events = get("events").await?;
             let told: Vec<_> = events.lines().filter(|line| line.contains("ConfigurationMistake")).collect();
             ensure!(!told.is_empty() && told.iter().all(|line| line.contains(NAMED)), "{told:?}");
@@ -30,10 +30,11 @@ fn a_field_that_the_owner_does_not_have_is_named_by_an_upgrade_and_ends_a_first_
         })
         .await?;
         belay.uninstall().await?;
-        // To Helm the second try is an upgrade.
+        // Helm treats the second attempt as an upgrade.
         for _ in 0..2 {
             let refusal = ns.cluster().install_belay(values.clone()).await.err().context("it was installed")?;
-            ensure!(refusal.to_string().contains(&format!("is wrong: busyHints.rules: {NAMED}")), "{refusal}");
+            let expected = format!("invalid configuration /etc/belay-check/rules.yaml: busyHints.rules: {NAMED}");
+            ensure!(refusal.to_string().contains(&expected), "{refusal}");
             ensure!(get("deployments").await?.is_empty(), "something was installed");
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Controllers that start again know nothing but what stands in the cluster.
+//! Restarted controllers recover all of their state from the cluster.
 
 use anyhow::{Context as _, bail, ensure};
 use belay_e2e::arc::{Listener, Player};
@@ -42,7 +42,7 @@ fn controllers_that_start_again_write_nothing_but_what_changed_while_they_were_a
     });
 }
 
-/// Waits until the killed controllers are back and one leads.
+/// Waits until the killed controllers have restarted and one is the leader.
 async fn restarted(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
     ns.eventually("the controllers are back", PATIENCE, async || {
         for pod in belay.controller_pods().await? {
@@ -60,7 +60,7 @@ async fn scale(ns: &Namespace, belay: &Belay, replicas: usize) -> anyhow::Result
     let count = format!("--replicas={replicas}");
     let args = ["--namespace", "belay-system", "scale", "deployment", "belay-controller", &count];
     ns.cluster().kubectl(args).ok().await?;
-    ns.eventually("the controllers are as many", PATIENCE, async || {
+    ns.eventually("the controllers are scaled", PATIENCE, async || {
         let pods = belay.controller_pods().await?;
         ensure!(pods.len() == replicas && pods.iter().all(|pod| pod.ready), "there are {}", pods.len());
         Ok(())

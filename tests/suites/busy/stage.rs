@@ -1,4 +1,4 @@
-//! The stage of these tests: one cluster, one release of Belay, one test at a time.
+//! Shared setup. The tests run one at a time, with one cluster and one Helm release.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -9,20 +9,20 @@ use serde_json::{Value, json};
 
 use crate::busy_support::{SYSTEMS, ensure_told};
 
-/// For a pass over a hundred pods, or a rollout of Belay, on a machine that is busy.
+/// Timeout for reconciling 100 pods, or for a rollout of Belay, on a loaded machine.
 pub(crate) const PATIENCE: Duration = Duration::from_mins(3);
 
-/// One test at a time.
+/// Serializes the tests.
 static STAGE: Mutex<()> = Mutex::new(());
 
-/// With the busy hints off, as by default.
+/// Returns chart values with busy hints disabled, which is the default.
 pub(crate) fn off() -> Value {
     json!({ "busyHints": { "enabled": false } })
 }
 
-/// Runs a test alone, in a namespace of its own, with a Belay of these values.
+/// Runs a test exclusively, in a new namespace, with Belay installed with `values`.
 pub(crate) fn lifecycle(name: &str, values: &Value, body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>) {
-    // A test that failed has poisoned the lock; the next one installs anew what it needs.
+    // A failed test poisons the lock. That is harmless, because each test installs what it needs.
     let _alone = STAGE.lock().unwrap_or_else(PoisonError::into_inner);
     let cluster = Cluster::shared("busy");
     test_on(&cluster, name, async |ns: &Namespace| {
@@ -35,17 +35,17 @@ pub(crate) fn lifecycle(name: &str, values: &Value, body: impl AsyncFnOnce(&Name
     });
 }
 
-/// Waits until one controller leads.
+/// Waits until a controller is the leader.
 pub(crate) async fn leads(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
-    ns.eventually("a controller leads", PATIENCE, async || belay.leader().await.map(drop)).await
+    ns.eventually("a leader is elected", PATIENCE, async || belay.leader().await.map(drop)).await
 }
 
-/// Waits until every one of these runners is told as this.
+/// Waits until each runner has the given hints.
 pub(crate) async fn all_told<'a>(
     ns: &Namespace,
     runners: impl IntoIterator<Item = (&'a String, &'a [(&'a str, &'a str)])> + Clone,
 ) -> anyhow::Result<()> {
-    ns.eventually("every runner is told as what it is", PATIENCE, async || {
+    ns.eventually("every runner has the expected hints", PATIENCE, async || {
         let pods = ns.pods("actions-ephemeral-runner=True").await?;
         for (name, marks) in runners.clone() {
             let pod: &PodInfo = pods.iter().find(|pod| pod.name == *name).context("a runner is gone")?;
@@ -56,7 +56,7 @@ pub(crate) async fn all_told<'a>(
     .await
 }
 
-/// These and no others were written to since the first `before` writes, each once.
+/// Checks that exactly these runners were written, once each, after the first `before` writes.
 pub(crate) fn ensure_written(ns: &Namespace, before: usize, runners: &[String]) -> anyhow::Result<()> {
     let mut since = crate::busy_support::written(ns)?.split_off(before);
     let mut expected = runners.to_vec();

@@ -1,4 +1,4 @@
-//! Switched on in a cluster that is at work.
+//! Enabling busy hints in a cluster that already runs jobs.
 
 use anyhow::{Context as _, ensure};
 use belay_e2e::arc::{Listener, Player};
@@ -19,7 +19,7 @@ fn a_hundred_runners_that_were_there_before_are_told_within_one_pass_and_then_fo
             let set = arc.set(name, &json!({})).await?;
             let runners = arc.runners(&set, count, PATIENCE).await?;
             for (index, runner) in runners.into_iter().enumerate() {
-                // A third have a job already.
+                // A third of the runners already have a job.
                 if index % 3 == 0 {
                     arc.assign(&runner, listener(name, index)).await?;
                     busy.push(runner);
@@ -59,11 +59,11 @@ fn a_hundred_runners_that_were_there_before_are_told_within_one_pass_and_then_fo
     });
 }
 
-/// Nothing is written while no job starts: unrelated changes of every runner and pod, and then one job, whose pod is
-/// the only one that is written to.
+/// Checks that unrelated changes to runners and pods cause no writes. Then starts one job, whose pod must be the
+/// only one written.
 async fn quiet(ns: &Namespace, arc: &Player<'_>, waiting: &[String]) -> anyhow::Result<()> {
     let before = written(ns)?.len();
-    let (marker, others) = waiting.split_first().context("nobody waits")?;
+    let (marker, others) = waiting.split_first().context("no idle runner")?;
     for runner in others {
         let message = Patch::Merge(json!({ "status": { "message": "waiting" } }));
         arc.api().patch_status(runner, &PatchParams::default(), &message).await?;
@@ -74,7 +74,7 @@ async fn quiet(ns: &Namespace, arc: &Player<'_>, waiting: &[String]) -> anyhow::
     ensure_written(ns, before, std::slice::from_ref(marker))
 }
 
-/// A set's listener; that of `mixed` is upgraded on the way.
+/// Returns the listener version for a runner. The `mixed` set's listener is upgraded partway through.
 fn listener(set: &str, index: usize) -> Listener {
     match set {
         "old" => Listener::Old,

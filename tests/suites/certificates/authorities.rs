@@ -1,4 +1,4 @@
-//! Authorities of any age and of anybody's, as nobody can wait for one to grow old.
+//! Generates external and backdated CAs, because tests cannot wait for a CA to age.
 
 use anyhow::Context as _;
 use belay_e2e::clock;
@@ -13,16 +13,16 @@ use webhook_certs::{CaSecret, Step};
 
 use crate::certificates::stage::NAME;
 
-/// How long old authorities are still good for. A leaf begins an hour before it is signed and never outlives its
-/// authority, so with less than half an hour left two thirds of a leaf's life are over as soon as it is signed: a replica
-/// renews it whenever it looks.
+/// The remaining validity of a backdated CA. A leaf is valid from one hour before it is signed and never outlives
+/// its CA. With less than 30 minutes left, a new leaf is already past two thirds of its lifetime, so a replica
+/// renews it at every check.
 const LEFT: SignedDuration = SignedDuration::from_mins(29);
 
-/// An authority that Belay has nothing to do with.
+/// A CA that Belay does not manage.
 pub(crate) struct Authority(CertifiedIssuer<'static, KeyPair>);
 
 impl Authority {
-    /// A new one that signs itself, valid for any time.
+    /// Creates a self-signed CA that is valid at any time.
     pub(crate) fn new(name: &str) -> anyhow::Result<Self> {
         Self::with(name, |_| {})
     }
@@ -36,12 +36,12 @@ impl Authority {
         Ok(Self(CertifiedIssuer::self_signed(params, KeyPair::generate()?)?))
     }
 
-    /// Its certificate.
+    /// Returns the CA certificate.
     pub(crate) fn pem(&self) -> String {
         self.0.pem()
     }
 
-    /// Data of a Secret with a new pair for the webhook.
+    /// Returns Secret data with a new certificate and key for the webhook.
     pub(crate) fn pair(&self) -> anyhow::Result<SecretData> {
         let key = KeyPair::generate()?;
         let mut params = CertificateParams::new(vec![NAME.to_owned()])?;
@@ -49,14 +49,15 @@ impl Authority {
         Ok(data(&params.signed_by(&key, &self.0)?.pem(), &key, &self.pem()))
     }
 
-    /// Data of a Secret with the authority itself.
+    /// Returns Secret data with the CA's certificate and key.
     pub(crate) fn itself(&self) -> SecretData {
         data(&self.pem(), self.0.key(), &self.pem())
     }
 }
 
-/// Data of a Secret with a new pair for the webhook that signed itself, as cert-manager's self-signed issuers make one. One
-/// that says that it is an authority, as by `openssl req -x509`, Go accepts and the client of these tests does not.
+/// Returns Secret data with a self-signed webhook certificate, like one from cert-manager's self-signed issuer.
+///
+/// It is not marked as a CA, unlike one from `openssl req -x509`, which Go accepts but the test client rejects.
 pub(crate) fn self_signed() -> anyhow::Result<SecretData> {
     let key = KeyPair::generate()?;
     let mut params = CertificateParams::new(vec![NAME.to_owned()])?;
@@ -71,22 +72,22 @@ fn data(certificate: &str, key: &KeyPair, authority: &str) -> SecretData {
     values.into_iter().map(|(name, value)| (name.to_owned(), value.into_bytes())).collect()
 }
 
-/// A CA Secret whose authority lives for an hour, half of which is over: it is not due yet, and its leaves are renewed
-/// again and again.
+/// Returns a CA Secret that is halfway through a one-hour lifetime. The CA is not due for rotation, but its leaves
+/// are renewed continuously.
 pub(crate) fn of_an_hour() -> anyhow::Result<CaSecret> {
     let end = clock::now() + LEFT;
     let calendar = |at: Timestamp| {
         let seconds = u64::try_from(at.as_second()).unwrap_or_default();
         rcgen::date_time_ymd(1970, 1, 1) + std::time::Duration::from_secs(seconds)
     };
-    let authority = Authority::with("an hour's authority", |params| {
+    let authority = Authority::with("one-hour CA", |params| {
         (params.not_before, params.not_after) = (calendar(end - SignedDuration::from_hours(1)), calendar(end));
     })?;
     Ok(CaSecret::parse(&authority.itself())?)
 }
 
-/// A Secret as a backup of nearly a year ago holds it: its authority is due for a rotation at once, and knows nothing of
-/// the present one.
+/// Returns a CA Secret as if restored from a backup that is almost a year old. The CA is due for rotation, and the
+/// Secret does not include the current CA.
 pub(crate) fn of_last_year() -> anyhow::Result<CaSecret> {
     let made = clock::now() + LEFT - CA_LIFETIME;
     let step = Step::Create { keep: Vec::new() };

@@ -1,8 +1,7 @@
-//! cert-manager, played: its controller issues the Certificates of Belay's namespace, its cainjector fills webhook
-//! configurations that ask for it.
+//! A simulated cert-manager. The controller issues the Certificates in Belay's namespace, and the cainjector sets
+//! the `caBundle` of annotated webhook configurations.
 //!
-//! The definitions are its own, so what the chart renders is what it takes. Of an issuer the self-signed kind and the one
-//! of a Secret are played.
+//! It installs cert-manager's real CRDs, which validate what the chart renders. It supports self-signed and CA issuers.
 
 use std::time::Duration;
 
@@ -27,20 +26,20 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::certificates::stage::SYSTEM;
 
-/// The annotation by which a configuration asks for the authority of a Certificate, `namespace/name`.
+/// The annotation that requests injection of a Certificate's CA. Its value is `namespace/name`.
 const INJECT: &str = "cert-manager.io/inject-ca-from";
 
-/// How soon they try again what cannot be done yet, as with a Secret that is being made.
+/// The retry interval, for example while a Secret does not exist yet.
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// Both at work; they end when dropped, and leave what they made.
+/// The running controller and cainjector. Dropping this stops them, but does not delete their objects.
 pub(crate) struct CertManager<'a> {
     ns: &'a Namespace,
     _works: [AbortOnDropHandle<()>; 2],
 }
 
 impl<'a> CertManager<'a> {
-    /// Installs its definitions, and starts it.
+    /// Installs the CRDs, and starts the controller and the cainjector.
     pub(crate) async fn play(ns: &'a Namespace) -> anyhow::Result<Self> {
         let definitions = tokio::task::spawn_blocking(programs::cert_manager).await;
         ns.cluster().crds(&definitions.context("the download was interrupted")??).await?;
@@ -50,7 +49,7 @@ impl<'a> CertManager<'a> {
         Ok(Self { ns, _works: [controller, injector].map(AbortOnDropHandle::new) })
     }
 
-    /// Has a certificate issued anew into its Secret, as `cmctl renew` does.
+    /// Reissues a certificate into its Secret, like `cmctl renew`.
     pub(crate) async fn renew(&self, secret: &str) -> anyhow::Result<()> {
         let found = certificates(&self.ns.client()).list(&ListParams::default()).await?;
         let of_secret = found.items.into_iter().find(|one| one.data["spec"]["secretName"] == *secret);
@@ -66,23 +65,23 @@ fn certificates(client: &Client) -> Api<DynamicObject> {
     Api::namespaced_with(client.clone(), SYSTEM, &resource("Certificate", "certificates"))
 }
 
-/// Issues what has no Secret yet.
+/// Issues each Certificate that has no Secret yet.
 async fn control(client: Client) {
     let mut events = std::pin::pin!(changes_of(certificates(&client)));
     while events.next().await.is_some() {
         while let Err(not_yet) = issue_missing(&client).await {
-            tracing::debug!("the played cert-manager waits: {not_yet:#}");
+            tracing::debug!("the simulated cert-manager waits: {not_yet:#}");
             tokio::time::sleep(AGAIN).await;
         }
     }
 }
 
-/// That something changed, of dynamic objects.
+/// Returns a stream that yields whenever an object changes.
 fn changes_of(api: Api<DynamicObject>) -> impl futures::Stream<Item = ()> {
     watcher::watcher(api, watcher::Config::default()).filter_map(async |event| event.ok().map(drop))
 }
 
-/// All that can be: a leaf waits for its authority's Secret, which is made in the same way.
+/// Issues as many Certificates as possible. A leaf fails until its CA's Secret has been issued.
 async fn issue_missing(client: &Client) -> anyhow::Result<()> {
     let secrets: Api<Secret> = Api::namespaced(client.clone(), SYSTEM);
     let mut outcome = Ok(());
@@ -112,7 +111,7 @@ async fn issue(client: &Client, certificate: &DynamicObject) -> anyhow::Result<(
             let signer = Issuer::from_ca_cert_pem(&text("tls.crt")?, KeyPair::from_pem(&text("tls.key")?)?)?;
             (params.signed_by(&key, &signer)?.pem(), text("tls.crt")?)
         }
-        (_, _) => bail!("this kind of issuer is not played: {}", issuer.data),
+        (_, _) => bail!("this kind of issuer is not simulated: {}", issuer.data),
     };
     let encode = |text: String| ByteString(text.into_bytes());
     let secret = json!({
@@ -147,7 +146,7 @@ fn params(spec: &Value) -> anyhow::Result<CertificateParams> {
     Ok(params)
 }
 
-/// The texts of a Secret of Belay's namespace.
+/// Reads a Secret in Belay's namespace, and returns a function that looks up its values.
 async fn texts(client: &Client, secret: &str) -> anyhow::Result<impl Fn(&str) -> anyhow::Result<String> + use<>> {
     let secrets: Api<Secret> = Api::namespaced(client.clone(), SYSTEM);
     let data = secrets.get(secret).await?.data.unwrap_or_default();
@@ -157,7 +156,7 @@ async fn texts(client: &Client, secret: &str) -> anyhow::Result<impl Fn(&str) ->
     })
 }
 
-/// Fills configurations that ask for it, again whenever they change.
+/// Injects the CA into annotated webhook configurations whenever they change.
 async fn inject(client: Client) {
     let validating: Api<ValidatingWebhookConfiguration> = Api::all(client.clone());
     let mutating: Api<MutatingWebhookConfiguration> = Api::all(client.clone());
@@ -166,7 +165,7 @@ async fn inject(client: Client) {
     let mut events = std::pin::pin!(futures::stream::select(of_validating, of_mutating));
     while events.next().await.is_some() {
         while let Err(not_yet) = fill_all(&client).await {
-            tracing::debug!("the played cainjector waits: {not_yet:#}");
+            tracing::debug!("the simulated cainjector waits: {not_yet:#}");
             tokio::time::sleep(AGAIN).await;
         }
     }
@@ -190,7 +189,7 @@ async fn fill_all(client: &Client) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The authority that a configuration asks for.
+/// Returns the CA that an injection annotation refers to.
 async fn wanted(client: &Client, annotation: Option<&String>) -> anyhow::Result<Option<ByteString>> {
     let Some(annotation) = annotation else { return Ok(None) };
     let (namespace, name) = annotation.split_once('/').context("not namespace/name")?;
@@ -201,7 +200,7 @@ async fn wanted(client: &Client, annotation: Option<&String>) -> anyhow::Result<
     Ok(Some(ByteString(text("ca.crt")?.into_bytes())))
 }
 
-/// Writes the bundle to every entry; whether that changed any.
+/// Sets the bundle on every entry, and returns whether any entry changed.
 fn fill<'c>(clients: impl Iterator<Item = &'c mut WebhookClientConfig>, bundle: &ByteString) -> bool {
     let mut changed = false;
     for client in clients.filter(|client| client.ca_bundle.as_ref() != Some(bundle)) {

@@ -1,5 +1,5 @@
-//! Certificates of a Secret that somebody else keeps (`certs.mode: existingSecret`): pairs that signed themselves.
-//! Pairs of an authority are in [`modes`](crate::certificates::modes).
+//! Self-signed certificates in a user-managed Secret (`certs.mode: existingSecret`).
+//! [`modes`](crate::certificates::modes) covers CA-signed certificates.
 
 use anyhow::ensure;
 use belay_e2e::world::{Namespace, test_alone};
@@ -33,11 +33,11 @@ fn no_call_fails_while_a_secret_of_somebody_elses_is_damaged_and_replaced_with_i
         serves(ns, &belay, seen, &first["tls.crt"]).await?;
         hammer.goes_on(ns, "the start").await?;
 
-        // Written by halves: the certificate is another one, and the key still the old one's.
+        // Simulate a partial update: the certificate is new, but the key is the old one.
         let mut halves = first.clone();
         halves.insert("tls.crt".to_owned(), second["tls.crt"].clone());
         write(ns, SECRET, halves).await?;
-        ns.eventually("both replicas refuse a pair that is none", PATIENCE, async || {
+        ns.eventually("both replicas reject the mismatched key", PATIENCE, async || {
             for pod in belay.webhook_pods().await? {
                 let refused = belay.counted(std::slice::from_ref(&pod), REFUSED, "").await?;
                 ensure!(refused == 1 && pod.ready, "{} has refused {refused}, ready: {}", pod.name, pod.ready);
@@ -47,7 +47,7 @@ fn no_call_fails_while_a_secret_of_somebody_elses_is_damaged_and_replaced_with_i
         .await?;
         hammer.goes_on(ns, "a damaged Secret").await?;
 
-        // Everything at once, and without a bundle of both: whoever sees it first, the others are served by the old one.
+        // Replace all values with no overlapping bundle. Replicas serve the old leaf until the new one is trusted.
         write(ns, SECRET, second.clone()).await?;
         trusted_are(ns, seen, &[&new, &old]).await?;
         hammer.goes_on(ns, "the new authority's trust").await?;
@@ -56,10 +56,10 @@ fn no_call_fails_while_a_secret_of_somebody_elses_is_damaged_and_replaced_with_i
         rolling_restart(ns).await?;
         serves(ns, &belay, seen, &second["tls.crt"]).await?;
         hammer.goes_on(ns, "a rolling restart").await?;
-        ensure!(read(ns, SECRET).await? == second, "somebody wrote to the Secret");
+        ensure!(read(ns, SECRET).await? == second, "the Secret was modified");
         let unneeded = ns.cluster().kubectl(["-n", "belay-system", "get", "secret", "belay-ca", "--ignore-not-found"]);
-        ensure!(unneeded.ok().await?.is_empty(), "an authority was made that nobody needs");
-        eprintln!("through it all: {}", hammer.so_far());
+        ensure!(unneeded.ok().await?.is_empty(), "an unneeded CA was created");
+        eprintln!("total: {}", hammer.so_far());
         Ok(())
     });
 }

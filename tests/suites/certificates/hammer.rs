@@ -1,8 +1,8 @@
-//! The load: calls of the API server to the webhook, and connections as an API server would make new ones.
+//! Generates load on the webhook, with admission requests and new TLS connections.
 //!
-//! The API server keeps connections open, on which a certificate is looked at once. So besides calls through it, in
-//! bursts of more than it keeps idle connections for, the hammer makes handshakes of its own with every ready replica,
-//! trusting exactly what each live webhook entry says at that moment.
+//! The API server reuses connections, and verifies a certificate only during the handshake. The requests therefore
+//! come in bursts that exceed its idle connection limit. The generator also connects directly to every ready replica,
+//! and trusts only the current `caBundle` of each webhook entry.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -38,39 +38,39 @@ use webhook_certs::crypto::provider;
 use crate::certificates::stage::{NAME, SYSTEM};
 use crate::support::SOON;
 
-/// Clients that call at the same moment: more than the 25 connections that the API server keeps idle
-/// (kubernetes, `staging/src/k8s.io/client-go/transport/cache.go`, `idleConnsPerHost`), so each burst makes some anew.
+/// Concurrent clients. Exceeds the API server's 25 idle connections, so each burst opens new connections
+/// (kubernetes, `staging/src/k8s.io/client-go/transport/cache.go`, `idleConnsPerHost`).
 const CLIENTS: usize = 32;
 
-/// From one burst to the next. A hundred calls a second leave the machine to the others.
+/// The interval between bursts. About 100 calls per second leave CPU for other tests.
 const BURST: Duration = Duration::from_millis(300);
 
-/// From one handshake of the hammer's own to the next.
+/// The interval between direct handshakes.
 const HANDSHAKE: Duration = Duration::from_millis(50);
 
-/// How long a handshake may take; a busy machine is no fault of the certificate.
+/// The handshake timeout. It is long so that a loaded machine does not look like a certificate error.
 const WITHIN: Duration = Duration::from_secs(10);
 
-/// How many failures are kept as texts; the counts go on.
+/// The number of failure messages to keep. Later failures are only counted.
 const KEPT: usize = 20;
 
-/// A running load; it ends when dropped.
+/// A running load generator. It stops when dropped.
 pub(crate) struct Hammer {
     tally: Arc<Mutex<Tally>>,
     seen: Seen,
     _tasks: Vec<AbortOnDropHandle<()>>,
 }
 
-/// What became of everything so far.
+/// The results so far.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tally {
-    /// Dry runs of evictions that Belay answered.
+    /// Dry-run evictions that Belay responded to.
     pub(crate) evictions: u64,
-    /// Dry runs of pod creations that the webhook let pass.
+    /// Dry-run pod creations that the webhook allowed.
     pub(crate) creations: u64,
     /// New connections that trust only the live bundle.
     pub(crate) handshakes: u64,
-    /// Of all of these.
+    /// Failed requests and handshakes.
     pub(crate) failed: u64,
     /// The first failures.
     pub(crate) failures: Vec<String>,
@@ -85,7 +85,7 @@ impl fmt::Display for Tally {
     }
 }
 
-/// What is seen of trust and of what is served. Cheap to clone.
+/// A shared view of the trusted CA bundles and the served certificates. Cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct Seen(Arc<Mutex<Sight>>);
 
@@ -94,22 +94,22 @@ struct Sight {
     /// The `caBundle` of each entry, by its name.
     bundles: BTreeMap<&'static str, BTreeMap<String, Vec<u8>>>,
     endpoints: Vec<Endpoint>,
-    /// What each replica serves, by its pod's name, and how many leaves that have been.
+    /// Each replica's current certificate chain and the number of leaves it has served, by pod name.
     leaves: BTreeMap<String, (Vec<CertificateDer<'static>>, usize)>,
 }
 
 impl Seen {
-    /// What every live entry trusts.
+    /// Returns the `caBundle` of every webhook entry.
     pub(crate) fn bundles(&self) -> Vec<(String, Vec<u8>)> {
         self.0.lock().bundles.values().flatten().map(|(entry, bundle)| (entry.clone(), bundle.clone())).collect()
     }
 
-    /// What a replica serves.
+    /// Returns the certificate chain that a replica serves.
     pub(crate) fn leaf_of(&self, pod: &str) -> Option<Vec<CertificateDer<'static>>> {
         self.0.lock().leaves.get(pod).map(|(chain, _)| chain.clone())
     }
 
-    /// How many leaves this replica was seen to serve one after the other.
+    /// Returns how many successive leaves a replica was observed to serve.
     pub(crate) fn leaves_of(&self, pod: &str) -> usize {
         self.0.lock().leaves.get(pod).map_or(0, |(_, count)| *count)
     }
@@ -129,11 +129,11 @@ impl Seen {
 }
 
 impl Hammer {
-    /// Begins to evict this pod, create others like it, all as dry runs, and connect. Belay must hold its eviction.
+    /// Starts dry-run evictions of `victim`, dry-run pod creations and handshakes. Belay must hold the eviction.
     pub(crate) async fn start(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<Self> {
         let (tally, seen) = (Arc::new(Mutex::new(Tally::default())), Seen::default());
         let mut tasks = follow(ns, &seen);
-        ns.eventually("the webhook and what is trusted are seen", SOON, async || {
+        ns.eventually("the endpoints and CA bundles are observed", SOON, async || {
             ensure!(!seen.ready().is_empty() && seen.bundles().len() > 1, "not both yet");
             Ok(())
         })
@@ -152,22 +152,22 @@ impl Hammer {
         Ok(Self { tally, seen, _tasks: tasks })
     }
 
-    /// What it sees.
+    /// Returns the observed bundles and certificates.
     pub(crate) fn seen(&self) -> &Seen {
         &self.seen
     }
 
-    /// What became of everything so far.
+    /// Returns the results so far.
     pub(crate) fn so_far(&self) -> Tally {
         self.tally.lock().clone()
     }
 
-    /// Waits until so many more calls of each kind were answered, and insists that none has failed since the start.
+    /// Waits for 100 more calls of each kind, and checks that no call has failed since the start.
     pub(crate) async fn goes_on(&self, ns: &Namespace, after: &str) -> anyhow::Result<()> {
         const MORE: u64 = 100;
         let before = self.so_far();
         let tally = ns
-            .eventually(&format!("calls go on after {after}"), SOON, async || {
+            .eventually(&format!("calls succeed after {after}"), SOON, async || {
                 let now = self.so_far();
                 let more = [
                     now.evictions - before.evictions,
@@ -188,7 +188,7 @@ impl Hammer {
 struct Call {
     path: String,
     body: String,
-    /// What a warning must say, so that it is known that Belay answered.
+    /// Text that the response's warning must contain, which proves that Belay responded.
     warning: &'static str,
     count: fn(&mut Tally) -> &mut u64,
 }
@@ -205,7 +205,7 @@ impl Call {
         })
     }
 
-    /// Another pod of the victim's ReplicaSet.
+    /// Returns a request that creates another pod in the ReplicaSet of `victim`.
     fn creation(namespace: &str, victim: &PodInfo) -> anyhow::Result<Self> {
         let owners = &victim.pod.metadata.owner_references;
         let containers = victim.pod.spec.as_ref().map(|spec| &spec.containers);
@@ -233,12 +233,12 @@ impl Call {
             bail!("HTTP {}: {}", head.status, String::from_utf8_lossy(&body));
         }
         let warnings: Vec<_> = head.headers.get_all("warning").iter().filter_map(|value| value.to_str().ok()).collect();
-        ensure!(warnings.concat().contains(self.warning), "nobody said `{}` but {warnings:?}", self.warning);
+        ensure!(warnings.concat().contains(self.warning), "no `{}` in {warnings:?}", self.warning);
         Ok(())
     }
 }
 
-/// All clients' ticks are the same moments.
+/// Sends a call at every tick. All clients share the start time, so their calls coincide.
 async fn call_in_bursts(client: Client, call: Arc<Call>, began: tokio::time::Instant, tally: Arc<Mutex<Tally>>) {
     let mut ticks = tokio::time::interval_at(began, BURST);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -262,14 +262,14 @@ fn note(tally: &Mutex<Tally>, count: fn(&mut Tally) -> &mut u64, outcome: anyhow
     }
 }
 
-/// Connects to ready replicas in turn, trusting what one live entry after the other says.
+/// Connects to the ready replicas in turn, with the `caBundle` of each webhook entry in turn.
 async fn shake_hands(network: Arc<Network>, seen: Seen, tally: Arc<Mutex<Tally>>) {
     let mut ticks = tokio::time::interval(HANDSHAKE);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for turn in 0.. {
         ticks.tick().await;
         let (ready, bundles) = (seen.ready(), seen.bundles());
-        // Each replica meets each entry.
+        // Covers every combination of replica and entry.
         let (Some(endpoint), Some((entry, bundle))) =
             (ready.get(turn % ready.len().max(1)), bundles.get(turn / ready.len().max(1) % bundles.len().max(1)))
         else {
@@ -284,7 +284,7 @@ async fn shake_hands(network: Arc<Network>, seen: Seen, tally: Arc<Mutex<Tally>>
     }
 }
 
-/// One handshake that trusts exactly this bundle; what is served.
+/// Performs a handshake that trusts only `bundle`, and returns the served chain.
 async fn connect(
     network: &Network,
     endpoint: &Endpoint,
@@ -306,7 +306,7 @@ async fn connect(
     Ok(served.iter().map(|certificate| certificate.clone().into_owned()).collect())
 }
 
-/// Keeps what is seen up to date.
+/// Starts the watches that keep `seen` up to date.
 fn follow(ns: &Namespace, seen: &Seen) -> Vec<AbortOnDropHandle<()>> {
     let client = ns.client();
     let runtime = ns.cluster().runtime();
@@ -345,7 +345,7 @@ impl Seen {
     }
 }
 
-/// Tells every state of the objects of a watch.
+/// Calls the callback for every version of the watched objects.
 async fn each<K>(api: Api<K>, config: watcher::Config, mut tell: impl FnMut(K))
 where
     K: kube::Resource + Clone + serde::de::DeserializeOwned + fmt::Debug + Send + 'static,

@@ -1,4 +1,4 @@
-//! From one mode to another and back, by `helm upgrade`, under load.
+//! Changing `certs.mode` with `helm upgrade` under load.
 
 use anyhow::ensure;
 use belay_e2e::world::{Namespace, test_alone};
@@ -9,7 +9,7 @@ use crate::certificates::cert_manager::CertManager;
 use crate::certificates::hammer::Hammer;
 use crate::certificates::stage::{read, served_by, serves, trusted_are, values, victim, write};
 
-/// The Secrets of cert-manager's certificates: the authority and the leaf.
+/// The Secrets that cert-manager issues for the CA and the leaf.
 const AUTHORITY: &str = "belay-webhook-ca";
 const LEAF: &str = "belay-webhook-tls";
 
@@ -54,12 +54,12 @@ fn no_call_fails_on_the_way_from_mode_to_mode_and_while_cert_manager_renews() {
         serves(ns, &belay, seen, &read(ns, SECRET).await?["tls.crt"]).await?;
         hammer.goes_on(ns, "the change to an existing Secret").await?;
 
-        // The Secret of the first authority is still there, and knows none of what is trusted now.
+        // The original CA Secret still exists, but includes none of the currently trusted CAs.
         belay.upgrade(mode(&json!({}))).await?;
         trusted_are(ns, seen, &[&own, &theirs.pem(), &issued]).await?;
         served_by(ns, &belay, seen, own.as_bytes()).await?;
-        hammer.goes_on(ns, "the change back to an authority of Belay's own").await?;
-        eprintln!("through it all: {}", hammer.so_far());
+        hammer.goes_on(ns, "the change back to Belay's own CA").await?;
+        eprintln!("total: {}", hammer.so_far());
         Ok(())
     });
 }

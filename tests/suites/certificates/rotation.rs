@@ -1,4 +1,4 @@
-//! Belay's own certificates (`certs.mode: auto`) through everything that happens to them in years, in minutes.
+//! The full lifecycle of Belay's own certificates (`certs.mode: auto`), compressed into minutes.
 
 use anyhow::{Context as _, ensure};
 use belay_e2e::world::{Namespace, test_alone};
@@ -14,7 +14,7 @@ use crate::certificates::stage::{
 };
 use crate::support::SOON;
 
-/// The Secret of the authority.
+/// The CA Secret.
 const SECRET: &str = "belay-ca";
 
 async fn authority(ns: &Namespace) -> anyhow::Result<CaSecret> {
@@ -47,22 +47,22 @@ fn no_call_fails_while_leaves_are_renewed_the_authority_is_rotated_and_replicas_
         let restored = authorities::of_last_year()?;
         write(ns, SECRET, restored.to_data()).await?;
         let published = ns
-            .eventually("the next authority is published", SOON, async || {
+            .eventually("the next CA is published", SOON, async || {
                 let secret = authority(ns).await?;
-                secret.next().is_some().then_some(secret).context("there is no next authority yet")
+                secret.next().is_some().then_some(secret).context("there is no next CA yet")
             })
             .await?;
         let next = published.next().context("it was just there")?.certificate().clone();
-        ensure!(published.active() == restored.active(), "the next authority signs before it is trusted everywhere");
+        ensure!(published.active() == restored.active(), "the next CA signs before it is trusted everywhere");
         let served: Vec<_> = published.retiring().collect();
-        ensure!(served == [first.active().certificate()], "replicas are served by an authority that nobody trusts");
+        ensure!(served == [first.active().certificate()], "replicas are served by an untrusted CA");
         trusted(ns, seen, &published.bundle_pem()).await?;
         hammer.goes_on(ns, "Publish").await?;
 
         rolling_restart(ns).await?;
         hammer.goes_on(ns, "a rolling restart between Publish and Activate").await?;
 
-        ns.eventually("the next authority is activated", PATIENCE, async || {
+        ns.eventually("the next CA is activated", PATIENCE, async || {
             let secret = authority(ns).await?;
             ensure!(secret.active().certificate() == &next, "the old one still signs");
             Ok(())
@@ -70,20 +70,20 @@ fn no_call_fails_while_leaves_are_renewed_the_authority_is_rotated_and_replicas_
         .await?;
         hammer.goes_on(ns, "Activate").await?;
         served_by(ns, &belay, seen, next.to_pem().as_bytes()).await?;
-        hammer.goes_on(ns, "the replicas' move to the new authority").await?;
+        hammer.goes_on(ns, "the replicas' move to the new CA").await?;
 
-        // The last leaf of an old authority is a week from its end; for the Secret that week is over.
+        // The last leaf of an old CA is valid for another week. Backdate the Secret to skip that week.
         set(ns, SECRET, "observed-at", &ago(LEAF_LIFETIME + SignedDuration::from_mins(1))).await?;
         trusted(ns, seen, next.to_pem().as_bytes()).await?;
         let retired = authority(ns).await?;
-        ensure!(retired.retiring().next().is_none(), "an old authority is still trusted");
+        ensure!(retired.retiring().next().is_none(), "an old CA is still trusted");
         hammer.goes_on(ns, "Retire").await?;
 
         rolling_restart(ns).await?;
         served_by(ns, &belay, seen, next.to_pem().as_bytes()).await?;
         hammer.goes_on(ns, "a rolling restart").await?;
         let connections = ns.cluster().connections_to(SYSTEM, "belay-webhook");
-        eprintln!("through it all: {}, over {connections} connections of the API server", hammer.so_far());
+        eprintln!("total: {}, over {connections} connections of the API server", hammer.so_far());
         Ok(())
     });
 }

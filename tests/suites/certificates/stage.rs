@@ -1,4 +1,4 @@
-//! The stage: Belay with `failurePolicy: Fail` on a cluster of its own, and what is seen of its certificates.
+//! Shared setup and assertions. Belay runs with `failurePolicy: Fail` on a dedicated cluster.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,17 +20,17 @@ use webhook_certs::verify::verify;
 use crate::certificates::hammer::Seen;
 use crate::support::{SOON, protected_web};
 
-/// Where Belay runs.
+/// Belay's namespace.
 pub(crate) const SYSTEM: &str = "belay-system";
 
-/// The name by which the API server calls the webhook.
+/// The DNS name that the API server uses to call the webhook.
 pub(crate) const NAME: &str = "belay-webhook.belay-system.svc";
 
-/// For what waits out the settle time of a new authority twice, on a machine that is busy.
+/// Timeout that covers twice the settle time of a new CA, on a loaded machine.
 pub(crate) const PATIENCE: Duration = Duration::from_mins(8);
 
-/// Values with which a call that does not get through is an error, together with these. The time-outs are the longest
-/// there are: how fast a busy machine answers is not what is tested.
+/// Returns chart values that turn a failed webhook call into an error, merged with `more`. The timeouts are the
+/// maximum, because these tests do not measure latency.
 pub(crate) fn values(more: &Value) -> Value {
     let strict = json!({ "failurePolicy": "Fail", "timeoutSeconds": 10 });
     let mut values = json!({ "admission": { "eviction": strict, "podCreation": strict } });
@@ -38,29 +38,29 @@ pub(crate) fn values(more: &Value) -> Value {
     values
 }
 
-/// A protected pod whose eviction is held.
+/// Creates a protected pod whose eviction is held.
 pub(crate) async fn victim(ns: &Namespace) -> anyhow::Result<PodInfo> {
     ns.nodes(2).await?;
     Ok(protected_web(ns.web("web"), "").await?.1)
 }
 
-/// Makes the namespace that Belay is installed to.
+/// Creates Belay's namespace.
 pub(crate) async fn system_namespace(ns: &Namespace) -> anyhow::Result<()> {
     ns.cluster().kubectl(["create", "namespace", SYSTEM]).ok().await.map(drop)
 }
 
-/// Secrets of Belay's namespace.
+/// Returns the API for Secrets in Belay's namespace.
 pub(crate) fn secrets(ns: &Namespace) -> Api<Secret> {
     Api::namespaced(ns.client(), SYSTEM)
 }
 
-/// A Secret's values.
+/// Reads a Secret's data.
 pub(crate) async fn read(ns: &Namespace, name: &str) -> anyhow::Result<SecretData> {
     let secret = secrets(ns).get(name).await?;
     Ok(secret.data.into_iter().flatten().map(|(key, value)| (key, value.0)).collect())
 }
 
-/// Writes a Secret's values, all of them.
+/// Creates a Secret, or replaces all of its data.
 pub(crate) async fn write(ns: &Namespace, name: &str, data: SecretData) -> anyhow::Result<()> {
     let api = secrets(ns);
     let data = data.into_iter().map(|(key, value)| (key, ByteString(value))).collect();
@@ -86,7 +86,7 @@ pub(crate) async fn set(ns: &Namespace, name: &str, key: &str, value: &str) -> a
     Ok(())
 }
 
-/// Waits until every entry of both configurations trusts just this.
+/// Waits until every entry of both webhook configurations has exactly this `caBundle`.
 pub(crate) async fn trusted(ns: &Namespace, seen: &Seen, bundle: &[u8]) -> anyhow::Result<()> {
     ns.eventually("every webhook configuration holds the bundle", SOON, async || {
         let bundles = seen.bundles();
@@ -100,7 +100,7 @@ pub(crate) async fn trusted(ns: &Namespace, seen: &Seen, bundle: &[u8]) -> anyho
 
 /// Waits until every replica serves a leaf that verifies against this bundle alone.
 pub(crate) async fn served_by(ns: &Namespace, belay: &Belay, seen: &Seen, bundle: &[u8]) -> anyhow::Result<()> {
-    ns.eventually("every replica serves a leaf of that authority", PATIENCE, async || {
+    ns.eventually("every replica serves a leaf signed by the CA", PATIENCE, async || {
         for pod in belay.webhook_pods().await? {
             let chain = seen.leaf_of(&pod.name).with_context(|| format!("{} was not asked yet", pod.name))?;
             verify(&chain, bundle, NAME, clock::now()).with_context(|| pod.name.clone())?;
@@ -110,7 +110,7 @@ pub(crate) async fn served_by(ns: &Namespace, belay: &Belay, seen: &Seen, bundle
     .await
 }
 
-/// Waits until every replica serves just this certificate (PEM).
+/// Waits until every replica serves this certificate (PEM).
 pub(crate) async fn serves(ns: &Namespace, belay: &Belay, seen: &Seen, certificate: &[u8]) -> anyhow::Result<()> {
     let certificate = CertificateDer::from_pem_slice(certificate)?;
     ns.eventually("every replica serves the new certificate", PATIENCE, async || {
@@ -123,10 +123,10 @@ pub(crate) async fn serves(ns: &Namespace, belay: &Belay, seen: &Seen, certifica
     .await
 }
 
-/// Waits until every entry of both configurations trusts these authorities (PEM), in any order, and no others.
+/// Waits until every entry of both webhook configurations trusts exactly these CAs (PEM), in any order.
 pub(crate) async fn trusted_are(ns: &Namespace, seen: &Seen, authorities: &[&str]) -> anyhow::Result<()> {
     let expected = certificates(authorities.concat().as_bytes())?;
-    ns.eventually("every webhook configuration trusts these authorities", PATIENCE, async || {
+    ns.eventually("every webhook configuration trusts these CAs", PATIENCE, async || {
         let bundles = seen.bundles();
         ensure!(!bundles.is_empty(), "no entry was seen yet");
         for (entry, bundle) in bundles {
@@ -142,7 +142,7 @@ fn certificates(pem: &[u8]) -> anyhow::Result<BTreeSet<Vec<u8>>> {
     CertificateDer::pem_slice_iter(pem).map(|found| Ok(found?.to_vec())).collect()
 }
 
-/// `kubectl rollout restart` of the webhook, to its end.
+/// Runs `kubectl rollout restart` on the webhook, and waits for the rollout to complete.
 pub(crate) async fn rolling_restart(ns: &Namespace) -> anyhow::Result<()> {
     let kubectl = async |args: &[&str]| ns.cluster().kubectl([&["-n", SYSTEM, "rollout"], args].concat()).ok().await;
     kubectl(&["restart", "deployment/belay-webhook"]).await?;
@@ -150,7 +150,7 @@ pub(crate) async fn rolling_restart(ns: &Namespace) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// So long ago, as the Secret writes times.
+/// Formats a past time as the Secret stores it.
 pub(crate) fn ago(time: jiff::SignedDuration) -> String {
     Timestamp::to_string(&(clock::now() - time))
 }

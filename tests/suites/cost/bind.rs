@@ -1,4 +1,4 @@
-//! Pods get their value as they are bound, in the bind's own write.
+//! Pods get their deletion cost in the same write that binds them to a node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,11 +21,11 @@ use crate::cost::values::{cost, only_on, ours, ranked_in_order, resize, steady};
 use crate::cost::zones::over_zones;
 use crate::support::SOON;
 
-/// How long Belay takes what is new for still changing, in these tests: as long as a busy machine may need to bind a pod
-/// and make it Ready. One that takes longer is down.
+/// The `settlePeriod` in these tests. It covers the time that a loaded machine needs to bind a pod and make it
+/// Ready. A pod that takes longer is treated as down.
 const PATIENT: Duration = Duration::from_secs(8);
 
-/// The API server's count of binds that it let pass because it got no answer.
+/// The API server's metric for bindings that it allowed because the webhook did not respond.
 const FAILED_OPEN: &str = "apiserver_admission_webhook_fail_open_count{name=\"binding.cost.belay.dev\"";
 
 #[test]
@@ -47,7 +47,7 @@ fn a_value_of_the_users_own_template_is_there_after_the_bind_as_before_it() {
         web.available(SOON).await?;
         rested_in(ns, belay, PATIENT).await?;
         for pod in steady(&web).await? {
-            ensure!(cost(&pod) == 42, "{} carries {}", pod.name, cost(&pod));
+            ensure!(cost(&pod) == 42, "{} has cost {}", pod.name, cost(&pod));
             ensure!(crate::busy_support::record(&pod)?.is_empty(), "{} has a record", pod.name);
         }
         let patched = written(ns)?.split_off(before);
@@ -71,7 +71,7 @@ fn pods_that_waited_long_for_a_node_need_no_patch_after_their_bind_either() {
                 Ok(pods)
             })
             .await?;
-        // All that is there has settled, and these are no newcomers any more.
+        // Wait until all pods have settled, so that the gated pods are no longer treated as new.
         rested_in(ns, belay, PATIENT).await?;
         for pod in waiting {
             let patch = Patch::Json::<()>(serde_json::from_value(
@@ -86,15 +86,15 @@ fn pods_that_waited_long_for_a_node_need_no_patch_after_their_bind_either() {
     });
 }
 
-/// With one webhook replica: an API server asks several by turns when it is busy, and of binds at the same moment none
-/// knows of those that another answers.
+/// Runs a test with a long settle period and one webhook replica. A loaded API server alternates between replicas,
+/// and a replica does not know about concurrent bindings that another replica handles.
 fn patient(name: &str, body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>) {
     let mut values = settling_in(PATIENT);
     merge(&mut values, &json!({ "webhook": { "replicas": 1 } }));
     with_values(name, values, body);
 }
 
-/// Lets a workload grow, by many pods at once and by one, and holds Belay to writing on none after its bind.
+/// Scales a workload up by many pods and by one pod, and checks that Belay patches no pod after binding.
 async fn need_no_patch(ns: &Namespace, belay: &Belay, web: Web<'_>) -> anyhow::Result<Workload> {
     let binds = Binds::follow(ns, belay).await?;
     let workload = web.replicas(9).grace(1).create().await?;
@@ -107,7 +107,7 @@ async fn need_no_patch(ns: &Namespace, belay: &Belay, web: Web<'_>) -> anyhow::R
     Ok(workload)
 }
 
-/// Pods that wait until somebody takes a gate away.
+/// Adds a scheduling gate to the pods.
 fn gated(web: Web<'_>) -> Web<'_> {
     web.replicas(6).grace(1).edit(|deployment| {
         let gate = PodSchedulingGate { name: "test.belay.dev/later".into() };
@@ -115,8 +115,8 @@ fn gated(web: Web<'_>) -> Web<'_> {
     })
 }
 
-/// Three nodes in three zones with pods enough, and different numbers of them, that a few more change no order. The
-/// answer is that order.
+/// Creates three nodes in three zones, and returns them in rank order. Their pod counts differ enough that a few
+/// more pods do not change the order.
 async fn ranked_nodes(ns: &Namespace, belay: &Belay) -> anyhow::Result<Vec<String>> {
     let nodes = nodes(ns, 3, 110).await?;
     for (index, node) in nodes.iter().enumerate() {
@@ -147,9 +147,9 @@ async fn bound(ns: &Namespace, workload: &Workload) -> anyhow::Result<()> {
     .await
 }
 
-/// What has happened to the pods of a namespace since their binds.
+/// The history of a namespace's pods since they were bound.
 struct Binds {
-    /// Every value that they carried, in the order of time.
+    /// Every deletion cost that each pod had, in order.
     values: Arc<Mutex<BTreeMap<String, Vec<Option<String>>>>>,
     written: usize,
     unasked: u64,
@@ -158,7 +158,7 @@ struct Binds {
 }
 
 impl Binds {
-    /// From now on.
+    /// Starts recording.
     async fn follow(ns: &Namespace, belay: &Belay) -> anyhow::Result<Self> {
         let values: Arc<Mutex<BTreeMap<String, Vec<Option<String>>>>> = Arc::default();
         let (noted, pods) = (values.clone(), ns.api::<Pod>());
@@ -187,25 +187,25 @@ impl Binds {
         })
     }
 
-    /// So many pods were bound, each with the value that it carries when all is at rest.
+    /// Checks that `count` pods were bound, and that each got its final deletion cost at binding.
     async fn were_all(&self, ns: &Namespace, belay: &Belay, count: u64) -> anyhow::Result<()> {
         rested_in(ns, belay, PATIENT).await?;
         let patched = written(ns)?.split_off(self.written);
         let values = self.values.lock().clone();
         let changed: Vec<_> = patched.iter().map(|pod| (pod, values.get(pod))).collect();
         let unasked = failed_open(ns).await? - self.unasked;
-        ensure!(unasked == 0, "{unasked} pods were bound without an answer of Belay's, and patched: {changed:?}");
+        ensure!(unasked == 0, "{unasked} pods were bound without a response from Belay, and patched: {changed:?}");
         ensure!(patched.is_empty(), "{} of {count} pods were patched after their bind: {changed:?}", patched.len());
         let stamped = stamped(belay).await? - self.stamped;
         ensure!(stamped == count, "{stamped} of {count} pods got their value as they were bound");
         for (pod, history) in values {
-            ensure!(matches!(&history[..], [Some(_)]), "{pod} has carried {history:?} since its bind");
+            ensure!(matches!(&history[..], [Some(_)]), "{pod} has had {history:?} since its bind");
         }
         Ok(())
     }
 }
 
-/// How many binds the API server let pass because it got no answer.
+/// Returns how many bindings the API server allowed because the webhook did not respond.
 async fn failed_open(ns: &Namespace) -> anyhow::Result<u64> {
     let metrics = ns.cluster().kubectl(["get", "--raw", "/metrics"]).ok().await?;
     let mut sum = 0;
@@ -216,7 +216,7 @@ async fn failed_open(ns: &Namespace) -> anyhow::Result<u64> {
     Ok(sum)
 }
 
-/// How many pods the webhook gave a value as they were bound.
+/// Returns how many pods got a deletion cost from the webhook at binding.
 async fn stamped(belay: &Belay) -> anyhow::Result<u64> {
     belay.counted(&belay.webhook_pods().await?, "belay_deletion_cost_stamps_total", "").await
 }

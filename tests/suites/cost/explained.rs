@@ -1,4 +1,4 @@
-//! `belay explain node`, run against the cluster as a person would, and held to what scale-downs then take.
+//! Runs `belay explain node` against the cluster, and compares its predictions with real scale-downs.
 
 use anyhow::{Context as _, bail, ensure};
 use belay_e2e::world::{Belay, Namespace, PodInfo, Workload};
@@ -86,14 +86,14 @@ async fn alone(ns: &Namespace, own: &[String]) -> anyhow::Result<()> {
     .await
 }
 
-/// `belay explain node NODE -o json`.
+/// Runs `belay explain node NODE -o json`.
 async fn explained(belay: &Belay, node: &str) -> anyhow::Result<Value> {
     let text = belay.run(["explain", "node", node, "-o", "json"]).await?.ok().await?;
     serde_json::from_str(&text).with_context(|| format!("no JSON: {text}"))
 }
 
-/// What would go next of a workload: batches, within each of which Kubernetes leaves the order open. The last may be cut
-/// short.
+/// The predicted deletion order of a workload's pods, in batches. Kubernetes does not define the order within a
+/// batch. The last batch may be truncated.
 struct Foretold(Vec<Vec<String>>);
 
 impl Foretold {
@@ -103,7 +103,7 @@ impl Foretold {
         let workloads = report["workloads"].as_array().context("no workloads")?;
         let found = workloads.iter().find(|found| found["replicaSet"] == set);
         let next = found.and_then(|found| found["next"].as_array());
-        let next = next.with_context(|| format!("nothing is said of {set}: {report:#}"))?;
+        let next = next.with_context(|| format!("the report omits {set}: {report:#}"))?;
         let mut batches = vec![Vec::new()];
         for removal in next {
             let pod = removal["pod"].as_str().context("no pod")?.to_owned();
@@ -113,22 +113,22 @@ impl Foretold {
             }
         }
         batches.retain(|batch| !batch.is_empty());
-        ensure!(!batches.is_empty(), "nothing would go: {report:#}");
+        ensure!(!batches.is_empty(), "no removal is predicted: {report:#}");
         Ok(Self(batches))
     }
 
-    /// Every batch went as a whole before the next one began.
+    /// Checks that each batch was deleted completely before the next one started.
     fn came_true(&self, gone: &[PodInfo]) -> anyhow::Result<()> {
         let mut gone: Vec<&str> = gone.iter().map(|pod| &*pod.name).collect();
         for batch in &self.0 {
             let count = gone.len();
             gone.retain(|pod| !batch.iter().any(|foretold| foretold == pod));
             let went = count - gone.len();
-            ensure!(gone.is_empty() || went == batch.len(), "{gone:?} went before {batch:?}, of {:?}", self.0);
+            ensure!(gone.is_empty() || went == batch.len(), "{gone:?} were deleted before {batch:?}, of {:?}", self.0);
             if gone.is_empty() {
                 return Ok(());
             }
         }
-        bail!("{gone:?} went besides {:?}", self.0)
+        bail!("{gone:?} were deleted in addition to {:?}", self.0)
     }
 }

@@ -1,4 +1,4 @@
-//! Scale-downs empty nodes one after the other, in the order in which they ought to go.
+//! Scale-downs empty nodes one at a time, in rank order.
 
 use anyhow::{bail, ensure};
 use belay_e2e::world::{Belay, Namespace};
@@ -12,7 +12,7 @@ use crate::support::SOON;
 #[test]
 fn a_workload_that_shrinks_and_grows_empties_one_node_after_the_other_and_nothing_is_written_for_it() {
     cost("order", async |ns: &Namespace, belay: &Belay| {
-        // Room for three each, so that the scheduler has no choice.
+        // Each node fits three pods, so the scheduler has no choice.
         nodes(ns, 3, 3).await?;
         let web = ns.web("web").replicas(9).grace(1).create().await?;
         web.available(SOON).await?;
@@ -33,7 +33,7 @@ fn a_workload_that_shrinks_and_grows_empties_one_node_after_the_other_and_nothin
 #[test]
 fn a_cordoned_node_empties_before_others_and_a_fuller_one_after_them() {
     cost("cordoned", async |ns: &Namespace, belay: &Belay| {
-        // The first by name is the fullest: room for three everywhere, besides the seven that only go there.
+        // The first node by name is the fullest. Every node fits three pods, and this one also has seven pinned pods.
         let full = nodes(ns, 1, 10).await?.swap_remove(0);
         nodes(ns, 2, 3).await?;
         only_on(ns.web("heavy").replicas(7).grace(1), &full).create().await?.available(SOON).await?;
@@ -61,7 +61,7 @@ fn a_budget_that_blocks_a_drain_does_not_put_the_pods_of_that_node_last() {
         ns.kubectl(["create", "poddisruptionbudget", "web", "--selector=app=web", "--max-unavailable=0"]).ok().await?;
         let ranked = async |node: &str| {
             for pod in steady(&web).await? {
-                ensure!(ours(&pod)?.is_some() == (pod.node == node), "{} carries {:?}", pod.name, ours(&pod));
+                ensure!(ours(&pod)?.is_some() == (pod.node == node), "{} has cost {:?}", pod.name, ours(&pod));
             }
             Ok(())
         };
@@ -90,7 +90,7 @@ fn a_replication_controller_empties_a_node_as_a_replica_set_does() {
             ensure!(pods.len() == count, "{} are ready", pods.len());
             by_node(&pods)
         };
-        ns.eventually("its pods carry values", SOON, async || values(4).await).await?;
+        ns.eventually("its pods have costs", SOON, async || values(4).await).await?;
         ns.cordon(&nodes[1]).await?;
         ns.eventually("the cordoned node is first", SOON, async || {
             let values = values(4).await?;

@@ -1,4 +1,4 @@
-//! What Belay's own outages leave undone is done after them, and nothing more.
+//! After an outage, Belay makes only the writes that it missed.
 
 use anyhow::{Context as _, ensure};
 use belay_e2e::world::{Belay, Namespace};
@@ -22,10 +22,10 @@ fn pods_that_are_bound_while_no_webhook_runs_get_their_value_by_one_patch_each()
         ensure!(patched == pods, "these were written: {patched:?}, and not each of these once: {pods:?}");
         belay.scale(ns, "webhook", 2, PATIENCE).await?;
         at_work(ns, belay).await?;
-        // What comes now needs no patch again: the one that goes first makes room.
+        // New pods need no patch again. Scaling down first frees capacity for one.
         resize(ns, &web, 5).await?;
         resize(ns, &web, 6).await?;
-        ensure!(order(ns, belay, &web).await? == nodes, "the order is another than {nodes:?}");
+        ensure!(order(ns, belay, &web).await? == nodes, "the order differs from {nodes:?}");
         ensure!(written(ns)?.len() == 6, "{:?}", written(ns)?);
         Ok(())
     });
@@ -48,17 +48,17 @@ fn controllers_that_are_killed_and_start_again_write_nothing() {
                 let container = containers.into_iter().flatten().next().context("no container")?;
                 ensure!(pod.ready && container.restart_count > 0, "{}: {} restarts", pod.name, container.restart_count);
             }
-            ensure!(passes(belay).await? > 0, "none of them has looked at the cluster yet");
+            ensure!(passes(belay).await? > 0, "no controller has ranked the nodes yet");
             Ok(())
         })
         .await?;
         after_passes(ns, belay, 3).await?;
         let mut since = all_writes(ns)?.split_off(before);
-        // The one that leads now tells on itself in which order nodes are to empty.
+        // The new leader reports the node order in an Event on its own pod.
         let leader = format!("{}.", belay.leader().await?.name);
         since.retain(|write| write.resource != "events" || !write.name.starts_with(&leader));
         ensure!(since.is_empty(), "{since:#?}");
-        ensure!(order(ns, belay, &web).await? == nodes, "the order is another than {nodes:?}");
+        ensure!(order(ns, belay, &web).await? == nodes, "the order differs from {nodes:?}");
         Ok(())
     });
 }

@@ -1,4 +1,4 @@
-//! What users wrote survives everything that Belay does, and what Belay wrote does not survive Belay.
+//! Belay never modifies a user's deletion costs, and removes its own when it is disabled or uninstalled.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,13 +11,13 @@ use crate::cost::values::{by_node, ours, resize, steady, told};
 use crate::cost::zones::over_zones;
 use crate::support::SOON;
 
-/// What the Event about a value that was given up is called.
+/// The reason of the Event that reports that Belay stopped managing a value.
 const CONFLICT: &str = "DeletionCostConflict";
 
-/// A value that stands on every pod of a workload, from its template.
+/// A deletion cost that is set in a workload's pod template.
 const GIVEN: &str = "100";
 
-/// Labels and annotations, those of labels with `label:` before.
+/// Labels and annotations. Label keys have the prefix `label:`.
 type Metadata = BTreeMap<String, String>;
 
 #[test]
@@ -43,7 +43,7 @@ fn values_of_users_survive_ranking_switching_off_and_uninstalling_and_nothing_of
         belay.upgrade(on()).await?;
         at_work(ns, belay).await?;
         scene.valued(ns).await?;
-        // What was given up was forgotten with the rest, so it is one of Belay's again; what was changed is not.
+        // Cleanup erased the record, so Belay manages the removed value again. Changed values still belong to the user.
         scene.conflicts(ns).await?;
         after_passes(ns, belay, 2).await?;
         let left = scene.left(ns).await?;
@@ -53,16 +53,16 @@ fn values_of_users_survive_ranking_switching_off_and_uninstalling_and_nothing_of
     });
 }
 
-/// Workloads whose pods users have set values on, in every way that there is.
+/// Workloads that cover every way for a user to set a deletion cost.
 struct Scene {
     nodes: Vec<String>,
-    /// Six pods; on one of them a user set a value before Belay came.
+    /// Six pods. A user set a cost on one of them before deletion costs were enabled.
     plain: Workload,
     /// Three pods, spread over zones.
     spread: Workload,
-    /// Two pods, of which one will be stripped of its value again and again.
+    /// Two pods. The test repeatedly removes the cost from one of them.
     stripped: Workload,
-    /// The pods with values of users', and which.
+    /// The costs that users set, by pod name.
     theirs: BTreeMap<String, String>,
     /// The pods that users took over from Belay.
     conflicts: Vec<String>,
@@ -75,7 +75,7 @@ impl Scene {
         let spread = over_zones(ns.web("spread").replicas(3).grace(1)).create().await?;
         let stripped = ns.web("stripped").replicas(2).grace(1).create().await?;
         let given = ns.web("given").replicas(3).grace(1).pod_annotation(COST, GIVEN).create().await?;
-        // A value below 0 says that this pod goes first; any on its sibling could turn that round.
+        // A negative cost marks the pod for deletion first. A Belay cost on its sibling could reverse that order.
         let steered = ns.web("steered").replicas(2).grace(1).create().await?;
         for workload in [&plain, &spread, &stripped, &given, &steered] {
             workload.available(SOON).await?;
@@ -92,16 +92,16 @@ impl Scene {
         Ok(Self { nodes, plain, spread, stripped, theirs, conflicts: Vec::new() })
     }
 
-    /// Waits until all pods that Belay may write on carry a value, and no others.
+    /// Waits until exactly the pods that Belay may manage have a cost from Belay.
     async fn valued(&self, ns: &Namespace) -> anyhow::Result<()> {
-        ns.eventually("all pods carry what they should", PATIENCE, async || {
+        ns.eventually("all pods have the expected cost", PATIENCE, async || {
             for pod in ns.pods("").await? {
                 if self.theirs.contains_key(&pod.name) {
                     self.stands(&pod)?;
                 } else if pod.name.starts_with("steered-") {
-                    ensure!(ours(&pod)?.is_none(), "{} carries a value of Belay's", pod.name);
+                    ensure!(ours(&pod)?.is_none(), "{} has a cost from Belay", pod.name);
                 } else {
-                    ensure!(ours(&pod)?.is_some(), "{} carries none", pod.name);
+                    ensure!(ours(&pod)?.is_some(), "{} has no cost", pod.name);
                 }
             }
             Ok(())
@@ -109,11 +109,11 @@ impl Scene {
         .await
     }
 
-    /// A user's value stands, and Belay claims nothing there.
+    /// Checks that a user's cost is unchanged and is not recorded as Belay's.
     fn stands(&self, pod: &PodInfo) -> anyhow::Result<()> {
         let Some(expected) = self.theirs.get(&pod.name) else { return Ok(()) };
         let (value, record) = (mark(pod, COST), record(pod)?);
-        ensure!(value.as_ref() == Some(expected), "{} carries {value:?}, not {expected}", pod.name);
+        ensure!(value.as_ref() == Some(expected), "{} has cost {value:?}, not {expected}", pod.name);
         ensure!(record.is_empty(), "{} has the record {record:?}", pod.name);
         Ok(())
     }
@@ -122,9 +122,9 @@ impl Scene {
         ns.pods("").await?.iter().try_for_each(|pod| self.stands(pod))
     }
 
-    /// Users change a value of Belay's on one pod of each kind, and take away another's again and again.
+    /// Changes Belay's cost on one pod of each kind, and repeatedly removes it from another pod.
     async fn users_change_values(&mut self, ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
-        // Each on a node of its own: changes to pods of several workloads on one node are taken for another controller's.
+        // Use different nodes. Belay attributes changes to several workloads on one node to another controller.
         let stripped = steady(&self.stripped).await?.swap_remove(0);
         let mut edited = BTreeSet::from([stripped.node]);
         for (workload, value) in [(&self.spread, "50"), (&self.plain, "9")] {
@@ -141,14 +141,14 @@ impl Scene {
         let pod = stripped.name;
         for time in 1..=2 {
             annotate(ns, &pod, None).await?;
-            ns.eventually("a value that somebody took away is put back", SOON, async || {
+            ns.eventually("a removed cost is restored", SOON, async || {
                 ensure!(ours(&ns.pod_info(&pod).await?)?.is_some(), "not yet, the {time}. time");
                 Ok(())
             })
             .await?;
         }
         annotate(ns, &pod, None).await?;
-        ns.eventually("a value that is taken away for the third time is given up", SOON, async || {
+        ns.eventually("Belay gives up after the third removal", SOON, async || {
             let record = record(&ns.pod_info(&pod).await?)?;
             ensure!(record.get(COST) == Some(&None), "the record is {record:?}");
             Ok(())
@@ -161,22 +161,22 @@ impl Scene {
         Ok(())
     }
 
-    /// One Event about each pod that was taken over, and none about another.
+    /// Waits for exactly one Event on each pod that a user took over, and none on other pods.
     async fn conflicts(&self, ns: &Namespace) -> anyhow::Result<()> {
-        ns.eventually("each conflict is told once", SOON, async || {
+        ns.eventually("each conflict is reported once", SOON, async || {
             for pod in ns.pods("").await? {
                 let events = told(ns, CONFLICT, &pod.name).await?;
                 let expected = usize::from(self.conflicts.contains(&pod.name));
-                ensure!(events.len() == expected, "about {} is told {events:#?}", pod.name);
+                ensure!(events.len() == expected, "{} has the Events {events:#?}", pod.name);
                 let repeated = events.iter().any(|event| !event["series"].is_null());
-                ensure!(!repeated, "about {} is told again and again: {events:#?}", pod.name);
+                ensure!(!repeated, "{} has repeated Events: {events:#?}", pod.name);
             }
             Ok(())
         })
         .await
     }
 
-    /// Nodes are cordoned and protected, and come back.
+    /// Cordons and protects a node, reverts each change, and checks that user costs are unchanged.
     async fn ranks_change(&self, ns: &Namespace) -> anyhow::Result<()> {
         let values = self.ranks().await?;
         let last = self.nodes.iter().max_by_key(|node| values.get(*node)).context("no nodes")?;
@@ -209,14 +209,14 @@ impl Scene {
         self.all_stand(ns).await
     }
 
-    /// The nodes' ranks, as those pods of the workload without spread say that Belay may write on.
+    /// Returns the node ranks, read from the pods of `plain` that Belay manages.
     async fn ranks(&self) -> anyhow::Result<BTreeMap<String, i32>> {
         let mut pods = steady(&self.plain).await?;
         pods.retain(|pod| !self.theirs.contains_key(&pod.name));
         by_node(&pods)
     }
 
-    /// What every pod is to be left with: all that is on it but what Belay says that it wrote.
+    /// Returns each pod's metadata without the values that Belay recorded as its own.
     async fn left(&self, ns: &Namespace) -> anyhow::Result<BTreeMap<String, Metadata>> {
         let mut left = BTreeMap::new();
         let mut removed = 0;
@@ -229,7 +229,7 @@ impl Scene {
             all.remove(RECORD);
             left.insert(pod.name, all);
         }
-        ensure!(removed >= 6, "only {removed} values of Belay's: nothing to see here");
+        ensure!(removed >= 6, "only {removed} costs were set by Belay, too few to test");
         self.all_stand(ns).await?;
         Ok(left)
     }
@@ -250,7 +250,7 @@ fn metadata(pod: &PodInfo) -> Metadata {
     annotations.into_iter().chain(labels.into_iter().map(|(key, value)| (format!("label:{key}"), value))).collect()
 }
 
-/// What a user says at the keyboard.
+/// Sets or removes a pod's deletion cost with kubectl.
 async fn annotate(ns: &Namespace, pod: &str, value: Option<&str>) -> anyhow::Result<()> {
     let change = value.map_or_else(|| format!("{COST}-"), |value| format!("{COST}={value}"));
     ns.kubectl(["annotate", "--overwrite", "pod", pod, &change]).ok().await.map(drop)

@@ -1,4 +1,4 @@
-//! A hundred nodes with three thousand pods: what is written, and what is not.
+//! Counts Belay's writes in a cluster of 100 nodes and 3,000 pods.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,16 +14,16 @@ const NODES: usize = 100;
 const PODS_A_NODE: usize = 30;
 const WORKLOADS: usize = 10;
 
-/// How many nodes are ranked, by default.
+/// The default number of ranked nodes.
 const RANKED: usize = 50;
 
-/// What Karpenter reads as "leave this node alone".
+/// The annotation that stops Karpenter from disrupting a node.
 const DO_NOT_DISRUPT: &str = "karpenter.sh/do-not-disrupt";
 
 #[test]
 fn a_hundred_nodes_at_rest_cost_no_write_and_a_node_that_changes_costs_those_of_its_own_pods() {
     on_own_cluster("hundred", off(), async |ns: &Namespace, belay: &Belay| {
-        // Room for just as many, so that every node is filled.
+        // The capacity equals the pod count, so every node is full.
         nodes(ns, NODES, PODS_A_NODE as u32).await?;
         let replicas = NODES * PODS_A_NODE / WORKLOADS;
         for number in 1..=WORKLOADS {
@@ -37,7 +37,7 @@ fn a_hundred_nodes_at_rest_cost_no_write_and_a_node_that_changes_costs_those_of_
 
         belay.upgrade(on()).await?;
         at_work(ns, belay).await?;
-        // Lists of so many pods are long, so the first one waits until it may tell something.
+        // Listing this many pods is slow, so wait for the metric before the first list.
         ns.eventually("the first values are written", PATIENCE, async || {
             let written = counted(belay, "belay_deletion_cost_writes_total", "result=\"Ok\"").await?;
             ensure!(written >= (RANKED * PODS_A_NODE) as u64, "{written} are");
@@ -55,7 +55,7 @@ fn a_hundred_nodes_at_rest_cost_no_write_and_a_node_that_changes_costs_those_of_
         let since = all_writes(ns)?.split_off(quiet);
         ensure!(since.is_empty(), "five passes at rest wrote {since:#?}");
 
-        // One in the middle of the order comes to be protected.
+        // Protect a node in the middle of the order.
         let mut order: Vec<(&i32, &String)> = ranks.iter().map(|(node, rank)| (rank, node)).collect();
         order.sort_unstable();
         let (_, protected) = *order.get(order.len() / 2).context("no node is ranked")?;
@@ -75,12 +75,12 @@ fn a_hundred_nodes_at_rest_cost_no_write_and_a_node_that_changes_costs_those_of_
             own.len()
         );
 
-        // One comes, empty; and then it fills.
+        // Add an empty node, and then fill it.
         let before = written(ns)?.len();
         let new = nodes(ns, 1, PODS_A_NODE as u32).await?.swap_remove(0);
         after_passes(ns, belay, 2).await?;
         let since = written(ns)?.split_off(before);
-        ensure!(since.is_empty(), "an empty node that came cost {since:?}");
+        ensure!(since.is_empty(), "adding an empty node caused the writes {since:?}");
         let grown = all(1);
         grown.scale((replicas + PODS_A_NODE) as i32).await?;
         grown.available(PATIENCE).await?;
@@ -91,12 +91,12 @@ fn a_hundred_nodes_at_rest_cost_no_write_and_a_node_that_changes_costs_those_of_
         after_passes(ns, belay, 3).await?;
         let since = as_set(&written(ns)?.split_off(before));
         let others: Vec<&String> = since.difference(&own).collect();
-        ensure!(others.is_empty(), "a node that came cost writes on others' pods: {others:?}");
+        ensure!(others.is_empty(), "adding a node caused writes to other pods: {others:?}");
         Ok(())
     });
 }
 
-/// Pods that run and serve nothing, which is less work for this machine.
+/// Uses an image that serves nothing, to reduce the load on the test machine.
 fn idle(web: Web<'_>) -> Web<'_> {
     web.edit(|deployment| {
         let pod = deployment.spec.template.spec.get_or_insert_default();
@@ -107,8 +107,8 @@ fn idle(web: Web<'_>) -> Web<'_> {
     })
 }
 
-/// Waits until this many nodes are ranked: all pods on each carry its rank, and those on others nothing. The
-/// answer is the ranks by node.
+/// Waits until `count` nodes are ranked, and returns the ranks by node. All pods on a ranked node must have its
+/// rank, and pods on other nodes must have no cost.
 async fn ranked(ns: &Namespace, count: usize) -> anyhow::Result<BTreeMap<String, i32>> {
     ns.eventually(&format!("the pods of {count} nodes carry their ranks"), PATIENCE, async || {
         let pods = ns.pods("").await?;

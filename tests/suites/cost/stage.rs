@@ -1,4 +1,4 @@
-//! The stage of these tests: one cluster, one release of Belay, one test at a time.
+//! Shared setup. The tests run one at a time, with one cluster and one Helm release.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -13,34 +13,34 @@ use kube::Api;
 use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 
-/// For a rollout of Belay, or values of many pods, on a machine that is busy.
+/// Timeout for a rollout of Belay, or for writing many costs, on a loaded machine.
 pub(crate) const PATIENCE: Duration = Duration::from_mins(3);
 
-/// How long Belay takes what is new for still changing, in most of these tests: the least that may be said.
+/// The `settlePeriod` in most tests. This is the minimum value.
 pub(crate) const SETTLE: Duration = Duration::from_secs(1);
 
-/// How long Belay leaves alone what another controller writes on, the first time.
+/// How long Belay pauses the first time that another controller writes deletion costs.
 pub(crate) const STAND_DOWN: Duration = Duration::from_secs(8);
 
-/// A label that names a node's pool, one of those that Belay reads, and the pool of these tests' nodes.
+/// A node pool label that Belay recognizes, and the pool of the test nodes.
 pub(crate) const POOL: (&str, &str) = ("cloud.google.com/gke-nodepool", "tests");
 
-/// One test at a time.
+/// Serializes the tests.
 static STAGE: Mutex<()> = Mutex::new(());
 
-/// Runs a test alone, in a namespace of its own, with a Belay that ranks these tests' nodes.
+/// Runs a test exclusively, in a new namespace, with deletion costs enabled for the test nodes.
 pub(crate) fn cost(name: &str, body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>) {
     with_values(name, on(), body);
 }
 
-/// As [`cost`], with a Belay of these values.
+/// Like [`cost_test`], with custom chart values.
 pub(crate) fn with_values(name: &str, values: Value, body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>) {
-    // A test that failed has poisoned the lock; the next one installs anew what it needs.
+    // A failed test poisons the lock. That is harmless, because each test installs what it needs.
     let _alone = STAGE.lock().unwrap_or_else(PoisonError::into_inner);
     test_on(&Cluster::shared("cost"), name, async |ns: &Namespace| installed(ns, values, body).await);
 }
 
-/// As [`with_values`], on a cluster of its own: for so many pods that they would take long to leave.
+/// Like [`with_values`], on a dedicated cluster. Use this if deleting the test's pods would take too long.
 pub(crate) fn on_own_cluster(
     name: &str,
     values: Value,
@@ -60,13 +60,12 @@ async fn installed(
     body(ns, &belay).await
 }
 
-/// The chart's values with the deletion cost on for these tests' nodes. The same ones for most tests, so that Belay is
-/// not rolled out for each.
+/// Returns chart values that enable deletion costs for the test nodes. Most tests share them, to avoid rollouts.
 pub(crate) fn on() -> Value {
     settling_in(SETTLE)
 }
 
-/// As [`on`], with another time for what settles.
+/// Like [`on`], with a different settle period.
 pub(crate) fn settling_in(settle: Duration) -> Value {
     json!({
         "writesPerSecond": 200,
@@ -80,18 +79,18 @@ pub(crate) fn settling_in(settle: Duration) -> Value {
     })
 }
 
-/// The chart's values with everything that writes on pods off, as by default.
+/// Returns chart values that disable all writes to pods, which is the default.
 pub(crate) fn off() -> Value {
     json!({ "deletionCost": { "enabled": false } })
 }
 
-/// Waits until one controller leads, the API server may ask the webhooks, and those of an earlier release are gone: for
-/// as long as they end they may still be asked.
+/// Waits until there is a leader, the API server can call the webhooks, and old webhook pods are gone. A terminating
+/// pod can still receive requests.
 pub(crate) async fn at_work(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
-    ns.eventually("Belay is at work", PATIENCE, async || {
+    ns.eventually("Belay is running", PATIENCE, async || {
         belay.leader().await?;
         for pod in belay.webhook_pods().await? {
-            ensure!(pod.ready && !pod.terminating, "{} is not to be asked", pod.name);
+            ensure!(pod.ready && !pod.terminating, "{} is not ready or is terminating", pod.name);
         }
         let webhooks: Api<MutatingWebhookConfiguration> = Api::all(ns.client());
         for webhook in webhooks.get("belay").await?.webhooks.into_iter().flatten() {
@@ -103,27 +102,27 @@ pub(crate) async fn at_work(ns: &Namespace, belay: &Belay) -> anyhow::Result<()>
     .await
 }
 
-/// Adds nodes, for as many pods each, in three zones by turns.
+/// Adds nodes with capacity for `pods` pods each, round-robin across three zones.
 pub(crate) async fn nodes(ns: &Namespace, count: usize, pods: u32) -> anyhow::Result<Vec<String>> {
     let capacity = json!({ "cpu": "16", "memory": "64Gi", "pods": pods.to_string() });
     let more = json!({ "metadata": { "labels": { POOL.0: POOL.1 } }, "status": { "capacity": capacity } });
     ns.nodes_with(count, &more).await
 }
 
-/// What Belay's controllers that stay have counted.
+/// Sums a metric over the controller pods that are not terminating.
 pub(crate) async fn counted(belay: &Belay, metric: &str, labels: &str) -> anyhow::Result<u64> {
     let mut pods = belay.controller_pods().await?;
     pods.retain(|pod| !pod.terminating);
     belay.counted(&pods, metric, labels).await
 }
 
-/// How often Belay has looked at everything and ranked the nodes.
+/// Returns how many times Belay has ranked the nodes.
 pub(crate) async fn passes(belay: &Belay) -> anyhow::Result<u64> {
     counted(belay, "belay_deletion_cost_passes_total", "result=\"Ranked\"").await
 }
 
-/// Waits until Belay has ranked the nodes this many times more. It looks at everything when a [`SETTLE`] is over and
-/// something is heard of the cluster, so it is told of what changes nothing.
+/// Waits for `count` more ranking passes. A pass needs a watch event after [`SETTLE`] has elapsed, so this keeps
+/// changing an irrelevant node annotation.
 pub(crate) async fn after_passes(ns: &Namespace, belay: &Belay, count: u64) -> anyhow::Result<()> {
     let nodes: Api<Node> = Api::all(ns.client());
     let pod = ns.pods("").await?.into_iter().find(|pod| !pod.node.is_empty()).context("this test has no pods")?;
@@ -140,17 +139,17 @@ pub(crate) async fn after_passes(ns: &Namespace, belay: &Belay, count: u64) -> a
     .await
 }
 
-/// Waits until all pods of this test have settled, and Belay has looked at them after that.
+/// Waits until the test's pods have settled and Belay has ranked the nodes again.
 pub(crate) async fn rested(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
     rested_in(ns, belay, SETTLE).await
 }
 
-/// As [`rested`], where Belay goes by another time for what settles.
+/// Like [`wait_until_settled`], with a different settle period.
 pub(crate) async fn rested_in(ns: &Namespace, belay: &Belay, settle: Duration) -> anyhow::Result<()> {
     let pods = ns.pods("").await?;
     let youngest = pods.into_iter().filter_map(|pod| pod.pod.metadata.creation_timestamp).max();
     let youngest = youngest.context("this test has no pods")?.0;
-    // Pods cease to be young together, once or twice that long after they came. Their times are in whole seconds.
+    // Pods settle in batches, one to two settle periods after creation. Timestamps have one-second precision.
     let settled = 2 * settle.as_secs() as i64 + 1;
     ns.eventually("all pods have settled", PATIENCE, async || {
         let age = clock::now().duration_since(youngest);
@@ -161,8 +160,8 @@ pub(crate) async fn rested_in(ns: &Namespace, belay: &Belay, settle: Duration) -
     after_passes(ns, belay, 2).await
 }
 
-/// What Belay wrote in the whole cluster but for its leases and its reviews of who asks, oldest first. A dry run, as its
-/// probe of itself is, writes nothing.
+/// Returns Belay's writes in the whole cluster, oldest first. Omits Leases, token and access reviews, and dry runs
+/// such as the self-probe.
 pub(crate) fn all_writes(ns: &Namespace) -> anyhow::Result<Vec<Write>> {
     let mut writes = ns.cluster().writes_by("system:serviceaccount:belay-system:")?;
     let is_apart = |resource: &str| matches!(resource, "leases" | "tokenreviews" | "subjectaccessreviews");

@@ -1,4 +1,4 @@
-//! Another controller that writes deletion costs is left alone, and followed by Belay when it has gone.
+//! Belay pauses while another controller writes deletion costs, and resumes when that controller stops.
 
 use std::time::Instant;
 
@@ -11,7 +11,7 @@ use crate::cost::stage::{PATIENCE, STAND_DOWN, cost, counted, nodes};
 use crate::cost::values::{only_on, order, ours, steady, told};
 use crate::support::SOON;
 
-/// The other controller writes what is greater than this.
+/// The other controller writes costs greater than this.
 const LEAST: i32 = 5;
 
 #[test]
@@ -60,7 +60,7 @@ fn a_node_on_which_another_controller_writes_is_left_alone_until_it_has_gone() {
         for workload in &workloads {
             workload.available(SOON).await?;
         }
-        ns.eventually("all pods carry values", PATIENCE, async || {
+        ns.eventually("all pods have costs", PATIENCE, async || {
             for workload in &workloads {
                 ensure!(all_ours(workload).await?, "those of {} do not", workload.name());
             }
@@ -83,11 +83,11 @@ fn a_node_on_which_another_controller_writes_is_left_alone_until_it_has_gone() {
     });
 }
 
-/// Waits until pods that nobody else wrote on carry Belay's values again; those that were rewritten stay theirs.
+/// Waits until `others` have Belay's costs again, and checks that `rewritten` keep the other controller's costs.
 async fn each_has_its_own(ns: &Namespace, others: &[String], rewritten: &[String]) -> anyhow::Result<()> {
-    ns.eventually("the pods that nobody else wrote on carry values again", SOON, async || {
+    ns.eventually("the unmodified pods have costs again", SOON, async || {
         for pod in others {
-            ensure!(ours(&ns.pod_info(pod).await?)?.is_some(), "{pod} carries none");
+            ensure!(ours(&ns.pod_info(pod).await?)?.is_some(), "{pod} has no cost");
         }
         Ok(())
     })
@@ -98,7 +98,7 @@ async fn each_has_its_own(ns: &Namespace, others: &[String], rewritten: &[String
     Ok(())
 }
 
-/// Lets the other controller come again and again until Belay stands down. The answer is when it came for the last time.
+/// Overwrites the costs of `pods` repeatedly until Belay pauses. Returns the time of the last overwrite.
 async fn stands_down(
     ns: &Namespace,
     belay: &Belay,
@@ -108,7 +108,7 @@ async fn stands_down(
 ) -> anyhow::Result<Instant> {
     let mut came: Option<Instant> = None;
     let mut value = LEAST;
-    ns.eventually(&format!("Belay stands down for the {kind} {object}"), SOON, async || {
+    ns.eventually(&format!("Belay pauses for the {kind} {object}"), SOON, async || {
         if came.is_none_or(|came| came.elapsed() >= STAND_DOWN / 2) {
             came = Some(Instant::now());
             value += 1;
@@ -121,11 +121,11 @@ async fn stands_down(
         told_times(ns, "DeletionCostStoodDown", object, times).await
     })
     .await?;
-    came.context("the other controller never came")
+    came.context("the other controller never wrote")
 }
 
 async fn resumes(ns: &Namespace, belay: &Belay, kind: &str, object: &str, times: u32) -> anyhow::Result<()> {
-    ns.eventually(&format!("Belay is back for the {kind} {object}"), SOON, async || {
+    ns.eventually(&format!("Belay resumes for the {kind} {object}"), SOON, async || {
         let standing = standing_down(belay, kind).await?;
         ensure!(standing == 0, "the metric says {standing}");
         told_times(ns, "DeletionCostResumed", object, times).await
@@ -138,19 +138,19 @@ async fn standing_down(belay: &Belay, kind: &str) -> anyhow::Result<u64> {
     counted(belay, "belay_deletion_cost_stood_down", &series).await
 }
 
-/// An Event was told so often, whether as several or as a series of one.
+/// Checks that an Event occurred `times` times, as separate Events or as a series.
 async fn told_times(ns: &Namespace, reason: &str, object: &str, times: u32) -> anyhow::Result<()> {
     let events = told(ns, reason, object).await?;
     let count: u64 = events.iter().map(|event| event["series"]["count"].as_u64().unwrap_or(1)).sum();
-    ensure!(count == u64::from(times), "{reason} about {object} was told {count} times: {events:#?}");
+    ensure!(count == u64::from(times), "{reason} about {object} was emitted {count} times: {events:#?}");
     Ok(())
 }
 
 async fn without_ours(ns: &Namespace, pods: &[String]) -> anyhow::Result<()> {
-    ns.eventually("Belay takes its values away", SOON, async || {
+    ns.eventually("Belay removes its costs", SOON, async || {
         for pod in pods {
             let value = ours(&ns.pod_info(pod).await?)?;
-            ensure!(value.is_none(), "{pod} carries {value:?}");
+            ensure!(value.is_none(), "{pod} has cost {value:?}");
         }
         Ok(())
     })
@@ -160,7 +160,7 @@ async fn without_ours(ns: &Namespace, pods: &[String]) -> anyhow::Result<()> {
 fn theirs(pod: &PodInfo) -> anyhow::Result<()> {
     let value = mark(pod, COST);
     let number = value.as_ref().and_then(|value| value.parse::<i32>().ok());
-    ensure!(number.is_some_and(|number| number > LEAST), "{} carries {value:?}", pod.name);
+    ensure!(number.is_some_and(|number| number > LEAST), "{} has cost {value:?}", pod.name);
     ensure!(record(pod)?.is_empty(), "{} has a record", pod.name);
     Ok(())
 }
@@ -175,7 +175,7 @@ async fn set_of(workload: &Workload) -> anyhow::Result<String> {
     set.metadata.name.context("a ReplicaSet without a name")
 }
 
-/// The pods of a workload that has two on each node, one of each in either half.
+/// Splits a workload with two pods per node into two halves, each with one pod from every node.
 async fn one_of_each_node(workload: &Workload, nodes: &[String]) -> anyhow::Result<[Vec<String>; 2]> {
     let mut halves = [Vec::new(), Vec::new()];
     let pods = steady(workload).await?;

@@ -1,4 +1,4 @@
-//! Words for what stands on pods, and for what a scale-down does.
+//! Helpers for reading deletion costs and checking scale-downs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,31 +10,31 @@ use crate::busy_support::{COST, mark, record};
 use crate::cost::stage::{PATIENCE, rested};
 use crate::support::SOON;
 
-/// Every value of Belay's lies within this of 0.
+/// The maximum magnitude of a cost that Belay writes.
 const BOUND: i32 = 1 << 20;
 
-/// Values of one node differ by multiples of this, and its rank is what remains.
+/// Costs on one node differ by multiples of this. The remainder is the node's rank.
 const TIER: i32 = 2048;
 
-/// The value of Belay's that a pod carries, recorded as it stands; an error where anything else stands there.
+/// Returns the cost that Belay set on a pod. Fails if the pod's cost does not match Belay's record.
 pub(crate) fn ours(pod: &PodInfo) -> anyhow::Result<Option<i32>> {
     match (mark(pod, COST), record(pod)?.remove(COST)) {
         (None, None) => Ok(None),
         (Some(value), Some(Some(recorded))) if value == recorded => {
-            let number: i32 = value.parse().with_context(|| format!("{} carries {value:?}", pod.name))?;
-            ensure!((-BOUND..0).contains(&number) && number.to_string() == value, "{} carries {value:?}", pod.name);
+            let number: i32 = value.parse().with_context(|| format!("{} has cost {value:?}", pod.name))?;
+            ensure!((-BOUND..0).contains(&number) && number.to_string() == value, "{} has cost {value:?}", pod.name);
             Ok(Some(number))
         }
-        (value, recorded) => bail!("{} carries {value:?}, and recorded is {recorded:?}", pod.name),
+        (value, recorded) => bail!("{} has cost {value:?}, and recorded is {recorded:?}", pod.name),
     }
 }
 
-/// The rank of a pod's node, as its value says it.
+/// Returns the node rank that a cost encodes.
 pub(crate) fn rank(value: i32) -> i32 {
     value % TIER
 }
 
-/// Lets the pods of a workload go to one node only.
+/// Pins a workload's pods to one node.
 pub(crate) fn only_on<'a>(web: Web<'a>, node: &str) -> Web<'a> {
     let node = node.to_owned();
     web.edit(move |deployment| {
@@ -43,7 +43,7 @@ pub(crate) fn only_on<'a>(web: Web<'a>, node: &str) -> Web<'a> {
     })
 }
 
-/// The pods of a workload that stay, by name; all are bound and Ready.
+/// Returns a workload's non-terminating pods, sorted by name. Fails unless all replicas are bound and Ready.
 pub(crate) async fn steady(workload: &Workload) -> anyhow::Result<Vec<PodInfo>> {
     let mut pods = workload.pods().await?;
     pods.retain(|pod| !pod.terminating);
@@ -56,25 +56,24 @@ pub(crate) async fn steady(workload: &Workload) -> anyhow::Result<Vec<PodInfo>> 
     Ok(pods)
 }
 
-/// How many pods of a workload each of these nodes has.
+/// Returns the number of a workload's pods on each of these nodes.
 pub(crate) async fn placement(workload: &Workload, nodes: &[String]) -> anyhow::Result<Vec<usize>> {
     let pods = steady(workload).await?;
     Ok(nodes.iter().map(|node| pods.iter().filter(|pod| pod.node == *node).count()).collect())
 }
 
-/// The value that all of Belay's on each node say: an error where the pods of one node say different ones, or none.
+/// Returns Belay's cost for each node. Fails if a pod has no cost, or if pods on one node have different costs.
 pub(crate) fn by_node(pods: &[PodInfo]) -> anyhow::Result<BTreeMap<String, i32>> {
     let mut values = BTreeMap::new();
     for pod in pods {
-        let value = ours(pod)?.with_context(|| format!("{} carries none", pod.name))?;
+        let value = ours(pod)?.with_context(|| format!("{} has no cost", pod.name))?;
         let first = *values.entry(pod.node.clone()).or_insert(value);
-        ensure!(first == value, "{} carries {value} where others of {} carry {first}", pod.name, pod.node);
+        ensure!(first == value, "{} has cost {value}, but other pods on {} have {first}", pod.name, pod.node);
     }
     Ok(values)
 }
 
-/// Waits until all is at rest, and the pods of a workload carry the ranks of their nodes. The answer is these nodes,
-/// first to empty first.
+/// Waits until a workload's pods have settled and have their nodes' ranks. Returns the nodes in emptying order.
 pub(crate) async fn order(ns: &Namespace, belay: &Belay, workload: &Workload) -> anyhow::Result<Vec<String>> {
     rested(ns, belay).await?;
     ns.eventually(&format!("{} follows the ranks of its nodes", workload.name()), PATIENCE, async || {
@@ -87,9 +86,9 @@ pub(crate) async fn order(ns: &Namespace, belay: &Belay, workload: &Workload) ->
     .await
 }
 
-/// Waits until the pods of a workload carry the ranks of their nodes, and these ascend in this order.
+/// Waits until a workload's pods have their nodes' ranks, and the ranks ascend in the order of `nodes`.
 pub(crate) async fn ranked_in_order(ns: &Namespace, workload: &Workload, nodes: &[&String]) -> anyhow::Result<()> {
-    ns.eventually(&format!("{} is told to empty {nodes:?} in this order", workload.name()), PATIENCE, async || {
+    ns.eventually(&format!("{} has ascending costs on {nodes:?}", workload.name()), PATIENCE, async || {
         let values = by_node(&steady(workload).await?)?;
         let row: Option<Vec<i32>> = nodes.iter().map(|node| values.get(*node).copied()).collect();
         let row = row.with_context(|| format!("not all of them have pods: {values:?}"))?;
@@ -99,7 +98,7 @@ pub(crate) async fn ranked_in_order(ns: &Namespace, workload: &Workload, nodes: 
     .await
 }
 
-/// Scales a workload down, and answers the pods that went, as they were before. They are those with the lowest values.
+/// Scales a workload down, checks that the pods with the lowest costs were deleted, and returns those pods.
 pub(crate) async fn shrink(ns: &Namespace, workload: &Workload, replicas: i32) -> anyhow::Result<Vec<PodInfo>> {
     let before = steady(workload).await?;
     let stay = resize(ns, workload, replicas).await?;
@@ -108,12 +107,12 @@ pub(crate) async fn shrink(ns: &Namespace, workload: &Workload, replicas: i32) -
     let highest = gone.iter().map(cost).max();
     if let Some(highest) = highest {
         let lower: Vec<_> = stayed.iter().filter(|pod| cost(pod) < highest).map(|pod| (&pod.name, cost(pod))).collect();
-        ensure!(lower.is_empty(), "a pod with {highest} went, and these stayed: {lower:?}");
+        ensure!(lower.is_empty(), "a pod with {highest} was deleted, but these remain: {lower:?}");
     }
     Ok(gone)
 }
 
-/// Scales a workload, and answers the UIDs of its pods once they are as many, all Ready.
+/// Scales a workload, waits until all replicas are Ready, and returns their UIDs.
 pub(crate) async fn resize(ns: &Namespace, workload: &Workload, replicas: i32) -> anyhow::Result<BTreeSet<String>> {
     workload.scale(replicas).await?;
     ns.eventually(&format!("{} has {replicas} pods", workload.name()), SOON, async || {
@@ -123,20 +122,20 @@ pub(crate) async fn resize(ns: &Namespace, workload: &Workload, replicas: i32) -
     .await
 }
 
-/// What a ReplicaSet reads on a pod, whoever wrote it.
+/// Returns a pod's deletion cost as the ReplicaSet controller reads it, regardless of who set it.
 pub(crate) fn cost(pod: &PodInfo) -> i32 {
     mark(pod, COST).and_then(|value| value.parse().ok()).unwrap_or(0)
 }
 
-/// Where pods are and what they carry, for a person who asks why a test failed.
+/// Describes each pod's node and cost, for failure messages.
 pub(crate) fn sheet(pods: &[PodInfo]) -> Vec<String> {
-    let line = |pod: &PodInfo| format!("{} on {} carries {:?}", pod.name, pod.node, mark(pod, COST));
+    let line = |pod: &PodInfo| format!("{} on {} has cost {:?}", pod.name, pod.node, mark(pod, COST));
     pods.iter().map(line).collect()
 }
 
-/// The Events with this reason about an object, in whatever namespace they are told.
+/// Returns the Events with this reason about an object, from all namespaces.
 pub(crate) async fn told(ns: &Namespace, reason: &str, object: &str) -> anyhow::Result<Vec<Value>> {
-    // Not by kubectl, which may take seconds: this is asked pod by pod, and while a stand-down runs out.
+    // kubectl can take seconds, which is too slow: this runs for each pod, and before a pause expires.
     let path = format!("/apis/events.k8s.io/v1/events?fieldSelector=reason%3D{reason}");
     let mut list: Value = ns.client().request(http::Request::get(path).body(Vec::new())?).await?;
     let Value::Array(mut events) = list["items"].take() else { bail!("the API server listed no items") };

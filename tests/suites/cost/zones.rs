@@ -1,4 +1,4 @@
-//! Scale-downs of workloads that are spread over zones leave them spread.
+//! Scale-downs preserve a workload's zone spread.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,9 @@ use crate::cost::stage::{PATIENCE, cost, nodes, rested};
 use crate::cost::values::{ours, rank, resize, sheet, shrink, steady};
 use crate::support::SOON;
 
-/// The label that says a node's zone.
 const ZONE: &str = "topology.kubernetes.io/zone";
 
-/// Asks that the pods of a workload are spread over zones, as evenly as can be.
+/// Adds a zone spread constraint with `maxSkew: 1`.
 pub(crate) fn over_zones(web: Web<'_>) -> Web<'_> {
     web.edit(|deployment| {
         let spec = &mut deployment.spec;
@@ -78,7 +77,7 @@ fn a_workload_over_three_zones_keeps_its_skew_when_it_shrinks_by_many_pods_at_on
     });
 }
 
-/// Which zone each node is in, as the harness makes them: by turns.
+/// The zone of each node. The harness assigns zones round-robin.
 struct Zones(BTreeMap<String, usize>);
 
 impl Zones {
@@ -90,7 +89,7 @@ impl Zones {
         self.0.get(&pod.node).copied().with_context(|| format!("{} is on {:?}", pod.name, pod.node))
     }
 
-    /// No zone has more than one pod more than another.
+    /// Checks that the zones' pod counts differ by at most one.
     fn ensure_level(&self, pods: &[PodInfo]) -> anyhow::Result<()> {
         let mut heights = [0; 3];
         for pod in pods {
@@ -101,13 +100,13 @@ impl Zones {
         Ok(())
     }
 
-    /// Waits until every pod carries a value, and within each zone these follow the ranks of the nodes.
+    /// Waits until every pod has a cost, and the costs in each zone follow the node ranks.
     async fn followed(&self, ns: &Namespace, workload: &Workload) -> anyhow::Result<()> {
         ns.eventually(&format!("the zones of {} empty node by node", workload.name()), PATIENCE, async || {
             let pods = steady(workload).await?;
             let mut of_zone: BTreeMap<usize, Vec<(i32, i32)>> = BTreeMap::new();
             for pod in &pods {
-                let value = ours(pod)?.with_context(|| format!("{} carries none", pod.name))?;
+                let value = ours(pod)?.with_context(|| format!("{} has no cost", pod.name))?;
                 of_zone.entry(self.zone(pod)?).or_default().push((value, rank(value)));
             }
             for (zone, values) in &mut of_zone {

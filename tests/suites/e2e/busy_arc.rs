@@ -1,4 +1,4 @@
-//! Runners of the Actions Runner Controller: jobs come and go, and the hints follow.
+//! Hints follow the jobs of Actions Runner Controller (ARC) runners.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,7 +27,7 @@ fn hints_follow_jobs_reported_by_listeners_of_either_generation_with_one_write_a
         for (name, listeners) in [
             ("old", [Listener::Old, Listener::Old]),
             ("new", [Listener::New, Listener::New]),
-            // The listener is upgraded meanwhile.
+            // The listener is upgraded between the two jobs.
             ("mixed", [Listener::Old, Listener::New]),
         ] {
             let set = arc.set(name, &json!({})).await?;
@@ -78,7 +78,7 @@ fn nothing_is_written_to_a_runner_that_never_gets_a_job_whatever_else_changes() 
 
         for round in 0..10 {
             for runner in quiet {
-                // What ARC and others write on runners and pods, but for jobs.
+                // Changes that ARC and other controllers make, unrelated to jobs.
                 let status = json!({ "status": { "message": format!("{round}"), "runnerId": 100 + round } });
                 arc.api().patch_status(runner, &PatchParams::default(), &Patch::Merge(status)).await?;
                 let labels = json!({ "metadata": { "labels": { "example.com/round": format!("{round}") } } });
@@ -87,8 +87,7 @@ fn nothing_is_written_to_a_runner_that_never_gets_a_job_whatever_else_changes() 
                     .await?;
             }
         }
-        // One that becomes busy at once and one that becomes idle after its debounce: whatever the events above would
-        // have led to is written before.
+        // Make one pod busy and another idle. Any write caused by the changes above would precede these two.
         does(ns, "pauses", "nothing").await?;
         arc.assign(marker, Listener::New).await?;
         told(ns, marker, WORKING, &[]).await?;
@@ -111,7 +110,7 @@ fn a_job_of_a_former_pod_of_the_same_name_is_not_this_pods_job() {
         let former = ns.pod_info(name).await?;
         arc.assign(name, Listener::New).await?;
         told(ns, name, WORKING, &[]).await?;
-        // Times of writes and creations are whole seconds: within one, nobody could tell which was first.
+        // Write and creation timestamps have one-second precision, so they must differ to be ordered.
         let reported = clock::time();
         ns.eventually("the next second", SOON, async || {
             ensure!(clock::time() > reported);
@@ -119,16 +118,16 @@ fn a_job_of_a_former_pod_of_the_same_name_is_not_this_pods_job() {
         })
         .await?;
         ns.api::<Pod>().delete(name, &DeleteParams::default().grace_period(0)).await?;
-        ns.eventually("another pod of its name", SOON, async || {
+        ns.eventually("a new pod has the same name", SOON, async || {
             let pod = ns.pod_info(name).await?;
             ensure!(pod.uid != former.uid && pod.ready, "{} is not Ready", pod.uid);
             ensure_told(&pod, IDLE, &[])
         })
         .await?;
         let runner = arc.runner(name).await?.context("no runner")?;
-        ensure!(runner.data["status"]["jobId"].is_string(), "ARC has taken the job back: {}", runner.data["status"]);
-        // The live look sees it in the same way: the owner retires it.
-        ns.eventually("its owner is to retire it", SOON, async || held_as(ns, name, "OwnerRetiring").await).await?;
+        ensure!(runner.data["status"]["jobId"].is_string(), "ARC cleared the job: {}", runner.data["status"]);
+        // The webhook's live read also finds the pod idle, so Belay retires it.
+        ns.eventually("the pod is being retired", SOON, async || held_as(ns, name, "OwnerRetiring").await).await?;
         ensure!(written(ns)?.len() == 1, "{:?}", written(ns)?);
         Ok(())
     });
@@ -142,7 +141,7 @@ fn a_workflow_pod_tells_that_its_runner_is_busy_though_no_job_was_reported() {
         let set = arc.set("linux", &json!({})).await?;
         let names = arc.runners(&set, 2, SOON).await?;
         let [with, without] = names.as_slice() else { anyhow::bail!("{names:?}") };
-        // The listener was away when the job started: it is never reported.
+        // The listener was unavailable when the job started, so the job is never reported.
         arc.start_job(with)?;
         let linked = arc.workflow_pod(with).await?;
         ensure_told(&linked, WORKING, &[])?;
@@ -154,7 +153,7 @@ fn a_workflow_pod_tells_that_its_runner_is_busy_though_no_job_was_reported() {
         }
         let seen = written(ns)?;
         ensure!(seen == [with.as_str()], "{seen:?}");
-        // A workflow pod that has ended speaks for nothing any more.
+        // A finished workflow pod no longer makes its runner busy.
         ns.cluster().finish_pod(ns.name(), &linked.name, 0)?;
         told(ns, with, IDLE, &[]).await?;
         arc.complete(with).await
@@ -168,7 +167,7 @@ fn a_runner_whose_owner_is_missing_counts_as_busy() {
         let metadata = json!({ "name": "orphan", "labels": { "actions-ephemeral-runner": "True" } });
         ensure_told(&ns.pod(json!({ "metadata": metadata })).await?, IDLE, &[])?;
         ns.ready("orphan", SOON).await?;
-        // Its owner may be on its way still.
+        // The owner may not have been observed yet.
         held_as(ns, "orphan", "PodStarting").await?;
         told(ns, "orphan", WORKING, &[]).await?;
         held_as(ns, "orphan", "PodStateUnknown").await?;
@@ -205,8 +204,8 @@ fn a_kind_that_is_installed_after_belay_is_found_within_a_minute() {
             .await?;
         ns.eventually("the kind is found", WITHIN, async || {
             ensure_told(&ns.pod_info("late").await?, WORKING, &[])?;
-            // Not for want of an owner.
-            let refusal = refusal(ns, "late").await?.context("the eviction passed")?;
+            // The reason must not be a missing owner.
+            let refusal = refusal(ns, "late").await?.context("the eviction was allowed")?;
             ensure!(refusal.cause == "PodBusy", "{refusal:?}");
             Ok(())
         })
@@ -228,8 +227,8 @@ fn a_runner_that_is_told_to_go_by_somebody_else_keeps_its_job() {
         arc.assign(name, Listener::Old).await?;
         told(ns, name, WORKING, &[]).await?;
         ns.custom(&ephemeral_runners()).delete(name, &DeleteParams::default()).await?;
-        // GitHub refuses, and the pod works on; so its eviction is refused, too.
-        let refusal = refusal(ns, name).await?.context("the eviction passed")?;
+        // GitHub does not remove a runner that has a job. The pod keeps running, so Belay denies its eviction.
+        let refusal = refusal(ns, name).await?.context("the eviction was allowed")?;
         ensure!(["PodBusy", "OwnerRetiring"].contains(&refusal.cause.as_str()), "{refusal:?}");
         ensure_told(&ns.pod_info(name).await?, WORKING, &[])?;
         arc.complete(name).await?;

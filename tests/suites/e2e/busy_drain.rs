@@ -1,4 +1,4 @@
-//! A drain of a node with runners: idle ones leave, busy ones are held, and no job is lost on the way.
+//! Draining a node evicts idle runners, holds busy runners, and loses no job.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::busy_support::{IDLE, WORKING, ensure_told, governed_by, held_as, refusal, told, worker};
 use crate::support::{SOON, events, evict, evict_until_it_passes, hold_in_phase, holds, test_with_belay};
 
-/// Two runners on one node, the second one with a job, and a second node for whatever comes after them.
+/// Creates an idle and a busy runner on one node, and a second node for their replacements.
 async fn idle_and_busy(ns: &Namespace, arc: &Player<'_>, template: &Value) -> anyhow::Result<(PodInfo, PodInfo)> {
     ns.nodes(1).await?;
     let set = arc.set("linux", template).await?;
@@ -31,7 +31,7 @@ fn an_idle_runner_leaves_at_once_and_a_busy_one_when_its_job_has_ended() {
         let (idle, busy) = idle_and_busy(ns, &arc, &governed_by("allow")).await?;
         ensure!(idle.node == busy.node, "they are on two nodes");
         let drain = ns.drain(&busy.node, &["--timeout=180s"]).await?;
-        drain.line(&format!("belay: holding {}: it is busy", busy.name), SOON).await?;
+        drain.line(&format!("belay: holding {}: the pod is busy", busy.name), SOON).await?;
         drain.line(&format!("pod/{} evicted", idle.name), SOON).await?;
         let hold = hold_in_phase(ns, &busy, "Active").await?;
         ensure!(hold["spec"]["reason"] == "Busy" && hold["status"]["reason"] == "Busy", "{hold}");
@@ -50,7 +50,7 @@ fn an_idle_runner_leaves_at_once_and_a_busy_one_when_its_job_has_ended() {
         ensure!(holds(ns).await?.len() == 1, "{:#?}", holds(ns).await?);
         let told = events(ns, &busy.name).await?;
         let count = told.iter().filter(|event| event.starts_with("EvictionHeld")).count();
-        ensure!(count == 1, "EvictionHeld was told {count} times: {told:#?}");
+        ensure!(count == 1, "EvictionHeld was emitted {count} times: {told:#?}");
         Ok(())
     });
 }
@@ -62,7 +62,7 @@ fn an_idle_runner_is_retired_by_its_owner_and_the_drain_ends() {
         let (idle, busy) = idle_and_busy(ns, &arc, &json!({})).await?;
         let owner = arc.runner(&idle.name).await?.context("no runner")?;
         let drain = ns.drain(&idle.node, &["--timeout=180s"]).await?;
-        drain.line(&format!("belay: holding {}: its owner", idle.name), SOON).await?;
+        drain.line(&format!("belay: holding {}: waiting for the deletion of the pod's owner", idle.name), SOON).await?;
         ns.eventually("the idle runner and its owner are gone", SOON, async || {
             ensure!(arc.runner(&idle.name).await?.is_none(), "its owner is there");
             ensure!(ns.api::<Pod>().get_opt(&idle.name).await?.is_none(), "it is there");
@@ -81,7 +81,7 @@ fn an_idle_runner_is_retired_by_its_owner_and_the_drain_ends() {
         ensure!(exit.success(), "{exit}");
         let told = events(ns, &idle.name).await?;
         let retired = told.iter().filter(|event| event.starts_with("OwnerRetired")).count();
-        ensure!(retired == 1, "OwnerRetired was told {retired} times: {told:#?}");
+        ensure!(retired == 1, "OwnerRetired was emitted {retired} times: {told:#?}");
         Ok(())
     });
 }
@@ -95,20 +95,20 @@ fn a_job_that_starts_between_the_drains_list_and_the_eviction_is_not_lost() {
         let names = arc.runners(&set, 1, SOON).await?;
         let name = names.first().context("no runner")?;
         let runner = ns.pod_info(name).await?;
-        // GitHub has started it, and nothing in the cluster says so.
+        // GitHub has started the job, but no object in the cluster shows it.
         arc.start_job(name)?;
         ensure_told(&ns.pod_info(name).await?, IDLE, &[])?;
         let drain = ns.drain(&runner.node, &["--timeout=180s"]).await?;
         drain.line(&format!("belay: holding {name}"), SOON).await?;
-        ns.eventually("its owner is asked to go", SOON, async || {
+        ns.eventually("the owner is being deleted", SOON, async || {
             let owner = arc.runner(name).await?.context("the owner is gone, and the job with it")?;
             ensure!(owner.metadata.deletion_timestamp.is_some(), "not yet");
             Ok(())
         })
         .await?;
-        // The finalizer says that a job is still running; the drain asks again and again.
+        // The finalizer remains while the job runs, so the drain keeps retrying.
         let asked = drain.lines().iter().filter(|line| line.text.contains("belay: holding")).count();
-        ns.eventually("the drain asks twice more", SOON, async || {
+        ns.eventually("the drain retries twice", SOON, async || {
             let now = drain.lines().iter().filter(|line| line.text.contains("belay: holding")).count();
             ensure!(now >= asked + 2, "{now}");
             Ok(())
@@ -135,7 +135,7 @@ fn a_job_that_is_reported_a_moment_before_the_eviction_is_seen_by_a_live_look() 
         let names = arc.runners(&set, 12, SOON).await?;
         for (name, listener) in names.iter().zip([Listener::Old, Listener::New].into_iter().cycle()) {
             arc.assign(name, listener).await?;
-            // Faster than any watch.
+            // The eviction arrives before any watch event.
             held_as(ns, name, "PodBusy").await?;
         }
         for name in &names {
@@ -148,11 +148,11 @@ fn a_job_that_is_reported_a_moment_before_the_eviction_is_seen_by_a_live_look() 
 
 #[test]
 fn no_job_is_lost_while_a_node_is_drained_and_jobs_are_assigned() {
-    /// How long a job takes: some tries of kubectl, which come every 5 s.
+    /// The job duration. It spans several kubectl retries, which are 5 s apart.
     const JOB: Duration = Duration::from_secs(8);
     /// How long the listener takes to report it.
     const LATE: Duration = Duration::from_millis(700);
-    /// How far apart they start: spread over the drain's first seconds.
+    /// The interval between job starts, which spreads them over the first seconds of the drain.
     const EVERY: Duration = Duration::from_millis(150);
 
     test_with_belay("burst", async |ns: &Namespace| {
@@ -164,7 +164,7 @@ fn no_job_is_lost_while_a_node_is_drained_and_jobs_are_assigned() {
         let drain = ns.drain(node, &["--timeout=240s"]).await?;
         let jobs = (0_u32..).zip(&names).map(async |(index, name)| {
             tokio::time::sleep(EVERY * index).await;
-            // Who is retired by then gets no job, as at GitHub.
+            // As on GitHub, a retired runner gets no job.
             if arc.start_job(name).is_err() {
                 return anyhow::Ok(0);
             }
@@ -180,7 +180,7 @@ fn no_job_is_lost_while_a_node_is_drained_and_jobs_are_assigned() {
         ensure!(exit.success(), "{exit}");
         ensure!(arc.lost().is_empty(), "{ended} jobs ended, lost: {:#?}\n{exit}", arc.lost());
         ensure!(ended > 0 && arc.running().is_empty(), "{ended} jobs ended");
-        // A drain waits for pods; a runner loses its finalizer after its pod has gone.
+        // A drain waits only for pods. A runner's finalizer is removed after its pod is gone.
         ns.eventually("no runner is left", SOON, async || {
             let left = arc.api().list(&kube::api::ListParams::default()).await?.items;
             ensure!(left.is_empty(), "{} are", left.len());
@@ -218,7 +218,7 @@ fn a_dry_run_of_a_drain_says_what_would_happen_and_does_nothing() {
             ensure!(exit.text().contains(&would), "{exit}");
         }
         ensure!(!exit.text().contains("will retry"), "{exit}");
-        // The next real one is what the dry runs were not.
+        // A real eviction creates a hold, which the dry runs did not.
         held_as(ns, &busy.name, "PodBusy").await?;
         hold_in_phase(ns, &busy, "Active").await?;
         ensure!(holds(ns).await?.len() == 1, "{:#?}", holds(ns).await?);
@@ -235,7 +235,7 @@ fn a_pod_that_has_done_its_work_or_works_for_too_long_is_let_go() {
         worker(ns, "done", "patient", "ending").await?;
         ns.ready("done", SOON).await?;
         ensure!(evict(ns, "done").await?.is_none(), "the done one is held");
-        // Only now: its few seconds of being busy run from its creation.
+        // Create this pod late, because its short maxBusy starts at its creation.
         worker(ns, "hung", "soon-too-long", "working").await?;
         let hung = ns.ready("hung", SOON).await?;
         held_as(ns, "hung", "PodBusy").await?;

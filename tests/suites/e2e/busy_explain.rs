@@ -1,4 +1,4 @@
-//! `belay explain pod`, run against the cluster as a person would, for people and for programs.
+//! Runs `belay explain pod` against the cluster, with text and JSON output.
 
 use anyhow::{Context as _, bail, ensure};
 use belay_e2e::arc::{Listener, Player};
@@ -66,8 +66,8 @@ fn a_busy_and_an_idle_runner_are_explained_with_the_expression_that_decided_and_
         outlook(&report, "Cluster Autoscaler", "Goes", "safe-to-evict")?;
         outlook(&report, "kubectl drain", "Goes", "")?;
         let text = for_people(ns, idle).await?;
-        ensure!(text.contains("State: Idle") && text.contains("no state is true"), "{text}");
-        ensure!(text.contains("Eviction now: passes (Idle)"), "{text}");
+        ensure!(text.contains("State: Idle") && text.contains("no state expression is true"), "{text}");
+        ensure!(text.contains("Eviction now: allowed (Idle)"), "{text}");
         Ok(())
     });
 }
@@ -78,7 +78,7 @@ fn a_value_of_somebody_elses_is_explained_as_theirs_and_one_that_was_given_up_to
         ns.nodes(1).await?;
         worker(ns, "worker", "patient", "working").await?;
         patch_metadata(ns, "worker", json!({ "annotations": { SAFE: "true" } })).await?;
-        ns.eventually("the value is given up", SOON, async || {
+        ns.eventually("Belay stops managing the hint", SOON, async || {
             let told = events(ns, "worker").await?;
             ensure!(told.iter().any(|event| event.starts_with("HintConflict")), "{told:#?}");
             Ok(())
@@ -87,7 +87,7 @@ fn a_value_of_somebody_elses_is_explained_as_theirs_and_one_that_was_given_up_to
         let report = explained(ns, "worker").await?;
         ensure!(hint(&report, SAFE)?["owner"] == "Other" && hint(&report, SAFE)?["value"] == "true", "{report:#}");
         ensure!(hint(&report, KARPENTER)?["owner"] == "Belay", "{report:#}");
-        // What Cluster Autoscaler reads is what stands there, whoever wrote it; its drain is held all the same.
+        // Cluster Autoscaler reads the value regardless of who set it. Belay still holds the eviction.
         outlook(&report, "Cluster Autoscaler", "Waits", "safe-to-evict")?;
         let text = for_people(ns, "worker").await?;
         let line = text.lines().find(|line| line.contains(SAFE)).context("no such line")?;
@@ -106,7 +106,7 @@ fn a_pod_of_no_rule_is_explained_and_one_that_is_not_there_is_an_error() {
         let report = explained(ns, "other").await?;
         ensure!(report["state"].is_null() && report["hints"] == json!([]), "{report:#}");
         ensure!(report["eviction"]["held"] == false, "{report:#}");
-        ensure!(for_people(ns, "other").await?.contains("no busy rule selects it"));
+        ensure!(for_people(ns, "other").await?.contains("no busy rule selects this pod"));
         let exit = ns.cluster().belay().await?.run(["explain", "pod", &format!("{}/nobody", ns.name())]).await?;
         let exit = exit.output().await?;
         ensure!(exit.code == Some(1) && exit.text().contains("nobody"), "{exit}");
@@ -114,19 +114,19 @@ fn a_pod_of_no_rule_is_explained_and_one_that_is_not_there_is_an_error() {
     });
 }
 
-/// `belay explain pod NS/POD -o json`.
+/// Runs `belay explain pod NS/POD -o json`.
 async fn explained(ns: &Namespace, pod: &str) -> anyhow::Result<Value> {
     let tool = ns.cluster().belay().await?;
     let text = tool.run(["explain", "pod", &format!("{}/{pod}", ns.name()), "-o", "json"]).await?.ok().await?;
     serde_json::from_str(&text).with_context(|| format!("no JSON: {text}"))
 }
 
-/// `belay explain pod POD -n NS`.
+/// Runs `belay explain pod POD -n NS`.
 async fn for_people(ns: &Namespace, pod: &str) -> anyhow::Result<String> {
     ns.cluster().belay().await?.run(["explain", "pod", pod, "-n", ns.name()]).await?.ok().await
 }
 
-/// What a report says of a key.
+/// Returns the report's entry for a hint.
 fn hint<'a>(report: &'a Value, key: &str) -> anyhow::Result<&'a Value> {
     let (kind, name) = match key.strip_prefix("label:") {
         Some(label) => ("label", label),
@@ -134,10 +134,10 @@ fn hint<'a>(report: &'a Value, key: &str) -> anyhow::Result<&'a Value> {
     };
     let hints = report["hints"].as_array().context("no hints")?;
     let found = hints.iter().find(|hint| hint["kind"] == kind && hint["key"] == name);
-    found.with_context(|| format!("nothing is said of {key}: {hints:#?}"))
+    found.with_context(|| format!("the report omits {key}: {hints:#?}"))
 }
 
-/// A remover would do that with the pod, for a reason with these words.
+/// Checks an eviction client's predicted verdict, and that the reason contains `because`.
 fn outlook(report: &Value, remover: &str, verdict: &str, because: &str) -> anyhow::Result<()> {
     let all = report["removers"].as_array().context("no removers")?;
     let one = all.iter().find(|one| one["remover"] == remover).with_context(|| format!("no {remover}: {all:#?}"))?;

@@ -1,4 +1,4 @@
-//! What somebody else wrote stays theirs; what Belay wrote and somebody took away comes back.
+//! Belay never modifies hints that other clients set, and restores its own hints if they are removed.
 
 use std::collections::BTreeMap;
 
@@ -66,11 +66,11 @@ fn a_hint_that_is_stripped_is_put_back_until_it_is_stripped_again_and_again() {
         let pod = ns.pod_info("worker").await?;
         let given_up = record(&pod)?.get(KARPENTER).cloned();
         ensure!(given_up == Some(None) && mark(&pod, KARPENTER).is_none(), "{:?}", record(&pod)?);
-        // The others are looked after as before, and the given up one stays given up.
+        // Belay still manages the other hints, but not the one that was removed repeatedly.
         does(ns, "worker", "ending").await?;
         let expected: BTreeMap<_, _> =
             [(SAFE.to_owned(), Some("true".to_owned())), (KARPENTER.to_owned(), None)].into_iter().collect();
-        ns.eventually("the others are told", SOON, async || {
+        ns.eventually("the other hints are updated", SOON, async || {
             let pod = ns.pod_info("worker").await?;
             ensure!(record(&pod)? == expected && mark(&pod, BUSY).is_none(), "{:?}", record(&pod)?);
             Ok(())
@@ -107,7 +107,7 @@ fn a_hint_that_somebody_changes_is_theirs_from_then_on_and_an_event_says_so() {
         told(ns, "worker", &ours, &theirs).await?;
         does(ns, "worker", "ending").await?;
         told(ns, "worker", NOTHING, &theirs).await?;
-        // Back to what Belay would have written: still theirs.
+        // The hint remains the other client's, even if it has the value that Belay would write.
         patch_metadata(ns, "worker", json!({ "annotations": { SAFE: "false" } })).await?;
         does(ns, "worker", "working").await?;
         told(ns, "worker", &ours, &[(SAFE, "false")]).await?;
@@ -129,9 +129,9 @@ fn a_record_that_is_no_record_makes_everything_somebody_elses() {
     });
 }
 
-/// Waits until one Event tells of a key that was given up.
+/// Waits for exactly one `HintConflict` Event about `key`.
 async fn conflict(ns: &Namespace, key: &str) -> anyhow::Result<()> {
-    ns.eventually("an Event tells of the conflict", SOON, async || {
+    ns.eventually("an Event reports the conflict", SOON, async || {
         let told = events(ns, "worker").await?;
         let count = told.iter().filter(|event| event.starts_with("HintConflict") && event.contains(key)).count();
         ensure!(count == 1, "{told:#?}");

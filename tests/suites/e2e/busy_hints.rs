@@ -1,4 +1,4 @@
-//! What the readers of hints are told, state by state, and when.
+//! The hints that each busy state produces, and when they are written.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::busy_support::{
 };
 use crate::support::{SOON, events, test_with_belay};
 
-/// Every switch on.
+/// The hints of a busy pod when every hint is enabled.
 const ALL: &[(&str, &str)] = &[
     (SAFE, "false"),
     (KARPENTER, "true"),
@@ -36,7 +36,7 @@ fn each_state_is_told_by_exactly_its_keys_and_values_with_one_write_a_change() {
             ("starting", IDLE),
             ("working", ALL),
             ("ending", IDLE),
-            // A rule that gives no answer: the pod counts as busy.
+            // If an expression fails, the pod is treated as busy.
             ("broken", ALL),
             ("nothing", IDLE),
         ];
@@ -61,7 +61,7 @@ fn a_pod_that_is_made_for_work_is_told_as_busy_in_its_own_create() {
         ns.nodes(1).await?;
         ensure_told(&worker(ns, "worker", "all-hints", "working").await?, ALL, &[])?;
         ns.ready("worker", SOON).await?;
-        // What the controller would have to write by now, it has written: it tells the marker after it.
+        // The controller handles the marker pod later, so any write to the worker would have happened by then.
         ensure_told(&worker(ns, "marker", "all-hints", "nothing").await?, IDLE, &[])?;
         does(ns, "marker", "working").await?;
         told(ns, "marker", ALL, &[]).await?;
@@ -78,7 +78,7 @@ fn a_pod_is_told_as_idle_only_when_that_lasts() {
         worker(ns, "marker", "all-hints", "nothing").await?;
         for round in 1..=3 {
             does(ns, "flickers", "nothing").await?;
-            // The controller has seen it idle when it has told the marker, whose label was changed after.
+            // The marker's label changes later, so the controller has seen the idle pod once it updates the marker.
             for (doing, marks) in [("working", ALL), ("nothing", IDLE)] {
                 does(ns, "marker", doing).await?;
                 told(ns, "marker", marks, &[]).await?;
@@ -92,7 +92,7 @@ fn a_pod_is_told_as_idle_only_when_that_lasts() {
         does(ns, "rests", "nothing").await?;
         told(ns, "rests", IDLE, &[]).await?;
         let took = clock::now().duration_since(idle);
-        ensure!(took >= SignedDuration::from_secs(4), "told after {took:#}");
+        ensure!(took >= SignedDuration::from_secs(4), "hints changed after {took:#}");
         Ok(())
     });
 }
@@ -113,7 +113,7 @@ fn on_completion_is_told_only_after_a_minute_of_false() {
                 Ok(clock::now())
             })
             .await?;
-        ensure!(told_at >= due, "told at {told_at}, though busy only since {since}");
+        ensure!(told_at >= due, "set at {told_at}, though busy only since {since}");
         does(ns, "worker", "ending").await?;
         told(ns, "worker", IDLE, &[]).await?;
         Ok(())
@@ -127,7 +127,7 @@ fn a_pod_that_is_busy_for_too_long_counts_as_idle_and_an_event_says_so_once() {
         ensure_told(&worker(ns, "hung", "soon-too-long", "working").await?, WORKING, &[])?;
         ns.ready("hung", SOON).await?;
         held_as(ns, "hung", "PodBusy").await?;
-        // Since when it was busy stays noted: it must not become busy anew.
+        // The busy-since annotation remains, so that the pod does not become busy again.
         told(ns, "hung", &[(SAFE, "true"), (SINCE, SOMETIME)], &[]).await?;
         ns.eventually("an Event", SOON, async || {
             let told = events(ns, "hung").await?;

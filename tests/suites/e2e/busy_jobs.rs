@@ -1,4 +1,4 @@
-//! What stands on a worker when its job ends, the next one begins, or its rule lets go of it.
+//! A worker's hints when a job ends, the next job starts, or its rule stops selecting it.
 
 use std::cell::Cell;
 
@@ -15,7 +15,7 @@ use crate::support::{
     SOON, condition, events, events_with, evict, hold_in_phase, protected, protected_web, test_with_belay,
 };
 
-/// Ends the job of a pod of the rule `queue` and begins the next; the pod as it is told then.
+/// Ends the job of a pod under the `queue` rule and starts the next job. Returns the pod with its updated hints.
 async fn next_job(ns: &Namespace, pod: &str) -> anyhow::Result<PodInfo> {
     does(ns, pod, "nothing").await?;
     told(ns, pod, WORKING, &[]).await?;
@@ -29,9 +29,9 @@ fn each_job_has_max_busy_for_itself_until_somebody_drains() {
         ns.nodes(1).await?;
         let first = mark(&worker(ns, "worker", "queue", "working").await?, SINCE);
         let pod = ns.ready("worker", SOON).await?;
-        // Its time is told in whole seconds.
+        // The timestamp has one-second precision.
         let next = ns
-            .eventually("a job has a beginning of its own", SOON, async || {
+            .eventually("a new job resets busy-since", SOON, async || {
                 let since = mark(&next_job(ns, "worker").await?, SINCE);
                 ensure!(since > first, "it is busy since {since:?}");
                 Ok(since)
@@ -41,7 +41,7 @@ fn each_job_has_max_busy_for_itself_until_somebody_drains() {
         ensure!(!drain.success(), "{drain}");
         held_as(ns, "worker", "PodBusy").await?;
         hold_in_phase(ns, &pod, "Active").await?;
-        ensure!(mark(&next_job(ns, "worker").await?, SINCE) == next, "the drain's end was put off");
+        ensure!(mark(&next_job(ns, "worker").await?, SINCE) == next, "the deadline was extended");
         Ok(())
     });
 }
@@ -54,7 +54,7 @@ fn short_jobs_outlast_max_busy_until_an_autoscaler_takes_the_node() {
         worker(ns, "worker", "soon-too-long", "working").await?;
         let first = since(&told(ns, "worker", WORKING, &[]).await?)?;
         let works = Cell::new(true);
-        // Each turn of a wait ends a job or begins one.
+        // Each poll ends or starts a job.
         let turn = async || {
             does(ns, "worker", if works.replace(!works.get()) { "nothing" } else { "working" }).await?;
             ns.pod_info("worker").await
@@ -76,7 +76,7 @@ fn short_jobs_outlast_max_busy_until_an_autoscaler_takes_the_node() {
         })
         .await?;
         let said = events_with(ns, "worker", &["BusyTooLong"]).await?;
-        ensure!(said.iter().any(|event| event.contains("during a drain jobs count as one")), "{said:#?}");
+        ensure!(said.iter().any(|event| event.contains("jobs count as one during a drain")), "{said:#?}");
         Ok(())
     });
 }
@@ -146,7 +146,7 @@ fn a_hint_that_stands_in_a_template_is_counted_and_told_once() {
                     belay.counted(&belay.controller_pods().await?, "belay_foreign_hints", "rule=\"steady\"").await?;
                 let events = ["get", "events", "--namespace=belay-system", "--field-selector=reason=HintNotManaged"];
                 let events = ns.cluster().kubectl(events).ok().await?;
-                let told = events.matches(&format!("Rule steady: {SAFE}")).count();
+                let told = events.matches(&format!("Busy rule steady cannot manage {SAFE}")).count();
                 ensure!(counted == replicas as u64 && told == 1, "{counted} are, and {events}");
                 Ok(())
             })
@@ -169,7 +169,7 @@ fn a_namespace_that_takes_itself_out_has_no_hints_and_no_holds_until_it_is_back(
         condition(ns, "web", "Protected", "False", "NamespaceExcluded").await?;
         let explain =
             Belay::of(ns.cluster()).run(["explain", "pod", &victim.name, "-n", ns.name()]).await?.ok().await?;
-        ensure!(explain.contains("passes (ExcludedNamespace)"), "{explain}");
+        ensure!(explain.contains("allowed (ExcludedNamespace)"), "{explain}");
         ensure!(evict(ns, &victim.name).await?.is_none(), "it is held");
         label("belay.dev/ignore-").await?;
         told(ns, "worker", WORKING, &[]).await?;

@@ -1,6 +1,6 @@
-//! The presets, each with the pods and objects of the system it is for: busy, and not.
+//! Tests each preset with busy and idle objects of the system that it supports.
 //!
-//! That of the Actions Runner Controller has tests of its own in `busy_arc` and `busy_drain`.
+//! `busy_arc` and `busy_drain` cover the Actions Runner Controller preset.
 
 use std::time::Duration;
 
@@ -20,10 +20,10 @@ use crate::busy_support::{
 };
 use crate::support::{SOON, test_with_belay};
 
-/// Not the owner that a rule names: its pods tell their state themselves.
+/// No rule uses this owner kind. Argo Workflows pods report their state in a label.
 const ARGO: &str = include_str!("../../fixtures/crds/argoproj.io.yaml");
 
-/// What a busy pod is told as where its system has already told Cluster Autoscaler.
+/// The hints of a busy pod whose own controller has already set `safe-to-evict`.
 const ALL_BUT_SAFE: &[(&str, &str)] = &[(KARPENTER, "true"), (DESCHEDULER, "true"), (BUSY, "true"), (SINCE, SOMETIME)];
 
 /// Objects of a custom resource.
@@ -38,7 +38,7 @@ impl Custom {
         Self { api: ns.custom(&resource), resource }
     }
 
-    /// Creates an object, and answers a reference to it as its pod's controller.
+    /// Creates an object, and returns a controller owner reference to it.
     async fn create(&self, name: &str, content: Value) -> anyhow::Result<Value> {
         let mut object = DynamicObject::new(name, &self.resource);
         object.data = content;
@@ -67,17 +67,17 @@ async fn passes(ns: &Namespace, pod: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A pod whose job is over: it says no more that it is busy, and its eviction passes.
+/// Waits until a finished pod has no busy hints and its eviction is allowed.
 async fn ended_passes(ns: &Namespace, pod: &PodInfo, phase: &str) -> anyhow::Result<()> {
     ns.eventually("the pod has ended", SOON, async || {
         let now = ns.pod_info(&pod.name).await?.pod.status.and_then(|status| status.phase);
         ensure!(now.as_deref() == Some(phase), "it is {now:?}");
         let ours = record(&ns.pod_info(&pod.name).await?)?;
-        ensure!(ours.iter().all(|(key, value)| key == SAFE && value.as_deref() == Some("true")), "it says {ours:?}");
+        ensure!(ours.iter().all(|(key, value)| key == SAFE && value.as_deref() == Some("true")), "the record is {ours:?}");
         Ok(())
     })
     .await?;
-    ns.eventually("the replicas have seen its end", SOON, async || passes(ns, &pod.name).await).await
+    ns.eventually("the eviction is allowed", SOON, async || passes(ns, &pod.name).await).await
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn a_game_server_is_busy_while_it_is_allocated_or_reserved() {
         });
         let status = json!({ "state": "Starting", "eviction": { "safe": "OnUpgrade" }, "nodeName": "" });
         let owner = servers.create("arena", json!({ "spec": spec, "status": status })).await?;
-        // What Agones itself tells Cluster Autoscaler, once.
+        // Agones sets this annotation once.
         let theirs = [(SAFE, "false")];
         let pod = ns
             .pod(json!({
@@ -115,7 +115,7 @@ fn a_game_server_is_busy_while_it_is_allocated_or_reserved() {
             ("Allocated", ALL_BUT_SAFE),
             ("Shutdown", NOTHING),
             ("Reserved", ALL_BUT_SAFE),
-            // Not at once: a server that is allocated again within seconds is told nothing meanwhile.
+            // The hints change after a debounce, so a server that is reallocated within seconds causes no write.
             ("Ready", NOTHING),
         ] {
             servers.patch("arena", json!({ "status": { "state": state } })).await?;
@@ -264,7 +264,7 @@ fn a_job_pod_of_buildkite_is_busy_until_it_ends() {
                 ns.pods("buildkite.com/job-uuid").await?.into_iter().find(|pod| pod.ready).context("not yet")
             })
             .await?;
-        // What Buildkite itself tells Cluster Autoscaler.
+        // Buildkite sets safe-to-evict itself.
         ensure_told(&pod, ALL_BUT_SAFE, &[(SAFE, "false")])?;
         held_as(ns, &pod.name, "PodBusy").await?;
         ns.throughout("it is held", Duration::from_secs(1), async || held_as(ns, &pod.name, "PodBusy").await.map(drop))

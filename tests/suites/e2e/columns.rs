@@ -1,28 +1,28 @@
-//! What `kubectl get` shows of Belay's objects, and that it fits a terminal.
+//! The `kubectl get` columns of Belay's resources, and their width.
 
 use anyhow::{Context as _, ensure};
 use belay_e2e::world::Namespace;
 
 use crate::support::{SOON, evict, hold_of, protected_web, test_with_belay};
 
-/// A terminal's, unless somebody changed it.
+/// The default terminal width.
 const TERMINAL: usize = 80;
 
-/// The longest reason of a hold that waits: `ReplacementUnschedulable`.
+/// The length of the longest reason of an active hold, `ReplacementUnschedulable`.
 const LONGEST_REASON: usize = 24;
 
-/// kubectl's least: its head, and the gap.
+/// The minimum width of the column: its header and the gap.
 const NAMESPACE_COLUMN: usize = "NAMESPACE".len() + 3;
 
 #[test]
 fn a_hold_of_a_pod_with_a_long_name_fits_a_terminal() {
     test_with_belay("columns", async |ns: &Namespace| {
         ns.nodes(2).await?;
-        // With what ReplicaSet and pod add to it, a name of about thirty characters.
+        // With the ReplicaSet and pod suffixes, the name has about 30 characters.
         let (_, victim) = protected_web(ns.web("payments-front"), "").await?;
         ensure!((28..=31).contains(&victim.name.len()), "{}", victim.name);
         ensure!(evict(ns, &victim.name).await?.is_some(), "{} was not held", victim.name);
-        // Whether it waits still or is over by now: what is measured is the table.
+        // The hold's phase does not matter. This test only measures the table.
         ns.eventually("the hold has a reason", SOON, async || {
             ensure!(!hold_of(ns, &victim).await?["status"]["reason"].is_null(), "it has none");
             Ok(())
@@ -36,7 +36,7 @@ fn a_hold_of_a_pod_with_a_long_name_fits_a_terminal() {
         let cells: Vec<_> = lines.next().context("no row")?.split_whitespace().collect();
         let [namespace, name, reason, age] = cells[..] else { anyhow::bail!("{table}") };
         ensure!(namespace == ns.name() && name.starts_with(&victim.name) && !reason.is_empty(), "{table}");
-        // As kubectl lays it out, at the hold's widest.
+        // Compute kubectl's layout for the longest reason.
         let within = name.len() + 3 + LONGEST_REASON + 3 + age.len().max("AGE".len() + 1);
         ensure!(within <= TERMINAL, "{within} columns: {table}");
         let over_all = NAMESPACE_COLUMN + name.len() + 3 + reason.len() + 3 + age.len();

@@ -1,4 +1,4 @@
-//! The program at a keyboard: as kubectl's plugin, on a terminal and in a pipe, and by its exit codes.
+//! The CLI as a kubectl plugin, its terminal and piped output, and its exit codes.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::busy_support::worker;
 use crate::support::{SOON, test_with_belay};
 
-/// The program under the names that kubectl looks for.
+/// The binary, installed under the names that kubectl searches for.
 struct Plugin<'a> {
     ns: &'a Namespace,
     folder: PathBuf,
@@ -35,7 +35,7 @@ impl<'a> Plugin<'a> {
         self.ns.cluster().kubectl(args).env("PATH", &self.path).output().await
     }
 
-    /// A kubeconfig of a context `here`, whose namespace is the test's, and which is not the current one.
+    /// Writes a kubeconfig with a context `here` for the test's namespace. The current context is a different one.
     fn kubeconfig(&self) -> anyhow::Result<String> {
         let text = std::fs::read_to_string(self.ns.cluster().kubeconfig())?;
         let mut config: Value = serde_json::from_str(&text)?;
@@ -46,7 +46,7 @@ impl<'a> Plugin<'a> {
         config["current-context"] = json!("elsewhere");
         let file = self.folder.join("kubeconfig");
         std::fs::write(&file, config.to_string())?;
-        file.to_str().map(str::to_owned).context("the work folder's path is not UTF-8")
+        file.to_str().map(str::to_owned).context("the work directory's path is not UTF-8")
     }
 }
 
@@ -77,10 +77,10 @@ fn kubectl_runs_the_program_as_its_plugin_and_its_flags_mean_there_what_they_mea
 
         let table: [(&[&str], i32, &str); 5] = [
             (&["pod/other", "--kubeconfig", &kubeconfig], 1, "the current context of the kubeconfig"),
-            (&["pod/other", "--context", "nowhere"], 1, "has no context \"nowhere\"; it has belay"),
+            (&["pod/other", "--context", "nowhere"], 1, "has no context \"nowhere\"; available contexts: belay"),
             (&["pod/nobody", "-n", here], 1, "kubectl belay: cannot read the pod"),
             (&["pod/other", "-n", here, "--as", "nobody"], 1, "cannot list resource \"configmaps\""),
-            (&["pod"], 2, "which pod?"),
+            (&["pod"], 2, "missing pod name"),
         ];
         for (args, code, words) in table {
             let exit = plugin.run(&[&["belay", "explain"], args].concat()).await?;
@@ -108,14 +108,14 @@ fn an_explanation_fits_the_terminal_in_colour_and_in_a_pipe_it_is_plain_rows() {
         let program = ns.cluster().belay().await?.program().await?;
         let command = format!("'{}' explain pod worker -n {}", program.display(), ns.name());
         let on_terminal = async |environment: &str| -> anyhow::Result<String> {
-            // `script` runs it on a terminal of its own.
+            // `script` runs the command in a pseudo-terminal.
             let line = format!("stty cols 80 && {environment} {command}");
             let spawner = ns.cluster().control_plane().spawner().clone();
             let tool = Tool::new(spawner, Path::new("script"), ["-qec", &line, "/dev/null"]);
             tool.env("TERM", "xterm").env("KUBECONFIG", ns.cluster().kubeconfig()).ok().await
         };
         let coloured = on_terminal("").await?;
-        ensure!(coloured.contains("\u{1b}[1mRemovers:"), "{coloured:?}");
+        ensure!(coloured.contains("\u{1b}[1mEviction clients:"), "{coloured:?}");
         let plain = on_terminal("NO_COLOR=1").await?;
         ensure!(!plain.contains('\u{1b}'), "{plain:?}");
         for line in plain.lines() {
@@ -138,7 +138,7 @@ fn every_command_ends_with_the_code_that_is_documented() {
         let file = |name: &str, text: &str| -> anyhow::Result<String> {
             let file = folder.join(name);
             std::fs::write(&file, text)?;
-            file.to_str().map(str::to_owned).context("the work folder's path is not UTF-8")
+            file.to_str().map(str::to_owned).context("the work directory's path is not UTF-8")
         };
         let needed = "certs: {secretName: ca, dnsNames: [b]}\nwebhookConfigurations: {validating: b, mutating: b}\n";
         let good = file("good.yaml", needed)?;
@@ -148,11 +148,11 @@ fn every_command_ends_with_the_code_that_is_documented() {
             (&["explain", "pod", "other", "-n", here], 0, "Pod "),
             (&["explain", "pod", "other", "-n", here, "-o", "json"], 0, "\"removers\""),
             (&["explain", "pod", "nobody", "-n", here], 1, "not found"),
-            (&["explain", "node", "nobody"], 1, "there is no node nobody"),
+            (&["explain", "node", "nobody"], 1, "node nobody not found"),
             (&["explain", "statefulset", "web"], 2, "deployment"),
-            (&["check-config", &good], 0, "good.yaml: good"),
+            (&["check-config", &good], 0, "good.yaml: valid"),
             (&["check-config", &good, "-o", "json"], 0, "\"good\": true"),
-            (&["check-config", &wrong], 1, "wrong.yaml is wrong: writesPerSecond: must be 1 or more"),
+            (&["check-config", &wrong], 1, "wrong.yaml: writesPerSecond: must be 1 or more"),
             (&["check-config", &wrong, "-o", "json"], 1, "\"key\": \"writesPerSecond\""),
             (&["cleanup", "--dry-run"], 0, "nothing was changed"),
             (&["cleanup", "--dry-run", "-o", "json"], 0, "\"dryRun\": true"),
@@ -165,7 +165,7 @@ fn every_command_ends_with_the_code_that_is_documented() {
             ensure!(exit.code == Some(code) && exit.text().contains(words), "not {code} and {words:?}: {exit}");
             ensure!(
                 code == 0 || !exit.lines.iter().all(|line| !line.stderr),
-                "an error is told on standard error: {exit}"
+                "the error is not on standard error: {exit}"
             );
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Where a drain meets something else on its way: a deadline, a release, a pause, a budget, another tool.
+//! Drains that coincide with a deadline, a rollout, a paused Deployment, a PodDisruptionBudget or another tool.
 
 use std::time::Duration;
 
@@ -18,11 +18,11 @@ use crate::support::{
 #[test]
 fn a_victim_is_released_at_its_deadline_and_stays_released() {
     test_with_belay("deadline", async |ns: &Namespace| {
-        // The only node is drained, so no replacement can come; the budget refuses after our release.
+        // The only node is drained, so no replacement can start. The PodDisruptionBudget denies after the release.
         ns.nodes(1).await?;
         let web = ns.web("web").create().await?;
         web.available(SOON).await?;
-        // Tries of kubectl's are held at 0, 5 and 10 s: by the last, a busy machine has found that no node fits.
+        // kubectl's attempts at 0, 5 and 10 s are held. By the last, even a loaded machine has found no node that fits.
         ns.apply(&policy("web", "readinessDeadlineSeconds: 14")).await?;
         ns.apply(
             "apiVersion: policy/v1\nkind: PodDisruptionBudget\nmetadata: {name: web}\nspec: {minAvailable: 1, selector: \
@@ -32,7 +32,7 @@ fn a_victim_is_released_at_its_deadline_and_stays_released() {
         protected(ns, "web").await?;
         let victim = web.only_pod().await?;
         let drain = ns.drain(&victim.node, &[]).await?;
-        drain.line("no node fits replacement", SOON).await?;
+        drain.line("is unschedulable", SOON).await?;
         let budget = drain.line("disruption budget", SOON).await?;
         let hold = hold_in_phase(ns, &victim, "Released").await?;
         ensure!(hold["status"]["outcome"] == "Expired", "{hold}");
@@ -65,9 +65,9 @@ fn a_failed_handover_is_rolled_back_where_the_policy_says_so() {
         ensure!(evict(ns, &victim.name).await?.is_some());
         let hold = hold_in_phase(ns, &victim, "Released").await?;
         ensure!(hold["status"]["outcome"] == "Expired", "{hold}");
-        ensure!(hold["status"]["message"].as_str().unwrap_or_default().contains("put back"), "{hold}");
+        ensure!(hold["status"]["message"].as_str().unwrap_or_default().contains("restart was rolled back"), "{hold}");
         ns.eventually("the template is as it was, and its pod still serves", SOON, async || {
-            ensure!(slot(ns, "web").await?.is_null(), "the slot is still there");
+            ensure!(slot(ns, "web").await?.is_null(), "the restart annotation remains");
             let pod = web.only_pod().await?;
             ensure!(pod.uid == victim.uid, "{} took over", pod.name);
             Ok(())
@@ -78,7 +78,7 @@ fn a_failed_handover_is_rolled_back_where_the_policy_says_so() {
     });
 }
 
-/// The template annotation by which a Deployment is restarted.
+/// Returns the pod template annotation that Belay uses to restart a Deployment.
 async fn slot(ns: &Namespace, deployment: &str) -> anyhow::Result<Value> {
     let deployment = ns.get("deployment", deployment).await?;
     Ok(deployment["spec"]["template"]["metadata"]["annotations"]["belay.dev/restart"].clone())
@@ -93,7 +93,7 @@ fn a_dry_run_ends_changes_nothing_and_says_what_would_happen() {
         let exit = ns.drain(&victim.node, &["--dry-run=server"]).await?.exit(SOON).await?;
         ensure!(exit.success() && exit.text().contains("would be held"), "{exit}");
         ensure!(!exit.text().contains("will retry"), "{exit}");
-        ns.throughout("nothing came of it", Duration::from_secs(3), async || {
+        ns.throughout("nothing changes", Duration::from_secs(3), async || {
             ensure!(holds(ns).await?.is_empty(), "a hold was recorded");
             ensure!(web.deployment().await?.metadata.generation == before.metadata.generation, "the template changed");
             ensure!(web.only_pod().await?.uid == victim.uid, "the pod was replaced");
@@ -110,10 +110,10 @@ fn a_release_under_way_is_the_handover_of_its_old_pod() {
         let (web, victim) = protected_web(ns.web("web").pre_stop(3), "").await?;
         let load = ns.load("web", 50).await?;
         load.ok(10, SOON).await?;
-        // A release that is still under way when kubectl has started and asks.
+        // Start a rollout that is still in progress when kubectl requests the eviction.
         let annotations = json!({ READY_AFTER: "15s" });
         web.patch(json!({ "spec": { "template": { "metadata": { "annotations": annotations } } } })).await?;
-        ns.eventually("the release has begun", SOON, async || {
+        ns.eventually("the rollout has started", SOON, async || {
             ensure!(web.replica_sets().await?.len() == 2);
             Ok(())
         })
@@ -122,7 +122,7 @@ fn a_release_under_way_is_the_handover_of_its_old_pod() {
         ensure!(exit.success() && exit.text().contains("belay: holding"), "{exit}");
         let hold = hold_in_phase(ns, &victim, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
-        ensure!(restarts(ns, "web").await? == 0, "the release was the handover, and there was a restart beside it");
+        ensure!(restarts(ns, "web").await? == 0, "Belay restarted during the rollout");
         ensure!(slot(ns, "web").await?.is_null());
         let served = load.stop().await;
         ensure!(served.failed() == 0, "{served}");
@@ -143,8 +143,8 @@ fn a_release_under_way_comes_to_rest_before_its_new_pod_is_handed_over() {
             })
             .await?;
         ns.eventually("the new pod waits for its own rollout", SOON, async || {
-            let refusal = evict(ns, &victim.name).await?.context("the new pod's eviction passed")?;
-            ensure!(refusal.contains("a rollout of Deployment web is under way"), "{refusal}");
+            let refusal = evict(ns, &victim.name).await?.context("the new pod's eviction was allowed")?;
+            ensure!(refusal.contains("waiting for the current rollout of Deployment web"), "{refusal}");
             Ok(())
         })
         .await?;
@@ -186,7 +186,8 @@ fn a_policy_on_three_replicas_says_that_it_protects_nothing() {
         condition(ns, "web", "TargetSupported", "False", "MoreThanOneReplica").await?;
         condition(ns, "web", "Protected", "False", "MoreThanOneReplica").await?;
         let described = ns.kubectl(["describe", "handoverpolicy", "web"]).ok().await?;
-        ensure!(described.contains("web: the Deployment has 3 replicas and Restart is for one"), "{described}");
+        let expected = "web: the Deployment has 3 replicas, but handover: Restart supports only one";
+        ensure!(described.contains(expected), "{described}");
         let pods = web.pods().await?;
         let node = &pods.first().context("no pod")?.node;
         let exit = ns.drain(node, &["--timeout=120s"]).await?.exit(SOON).await?;
@@ -202,7 +203,7 @@ fn a_pod_that_took_its_victims_name_is_another_pod() {
         ns.nodes(1).await?;
         let (_, victim) = protected_web(ns.web("web"), "").await?;
         ns.cordon(&victim.node).await?;
-        ensure!(evict(ns, &victim.name).await?.is_some(), "the victim was not held");
+        ensure!(evict(ns, &victim.name).await?.is_some(), "the pod was not held");
         ns.kubectl(["delete", "pod", &victim.name, "--force", "--grace-period=0", "--wait=false"]).ok().await?;
         let pods: Api<Pod> = ns.api();
         let mut spec = victim.pod.spec.clone().unwrap_or_default();
@@ -223,7 +224,7 @@ fn a_pod_that_took_its_victims_name_is_another_pod() {
             Ok(())
         })
         .await?;
-        // Its name is that of a held victim; it is none.
+        // The new pod only shares the held pod's name.
         evict_until_it_passes(ns, &victim).await?;
         let hold = hold_in_phase(ns, &victim, "Released").await;
         let hold = match hold {
@@ -250,7 +251,7 @@ fn an_invalid_policy_says_so() {
             ("no target", "{}", "exactly one of targetRef"),
             ("an empty selector", "{selector: {}}", "selector must not be empty"),
             (
-                "a deadline of nothing",
+                "a zero deadline",
                 "{targetRef: {name: a}, readinessDeadlineSeconds: 0}",
                 "readinessDeadlineSeconds",
             ),
@@ -263,7 +264,7 @@ fn an_invalid_policy_says_so() {
         }
         let like_an_autoscalers = refused("{targetRef: {apiVersion: apps/v1, kind: Deployment, name: a}}").await?;
         ensure!(like_an_autoscalers.success(), "{like_an_autoscalers}");
-        // What the schema cannot tell, the status does.
+        // The status reports errors that the schema cannot detect.
         ns.apply(
             "apiVersion: belay.dev/v1alpha1\nkind: HandoverPolicy\nmetadata: {name: odd}\nspec: {selector: \
              {matchExpressions: [{key: app, operator: Sometimes, values: [web]}]}}",
@@ -284,12 +285,12 @@ fn a_restart_that_no_node_takes_is_withdrawn_and_blocks_no_release() {
         ns.nodes(1).await?;
         let (web, victim) = protected_web(ns.web("web"), "readinessDeadlineSeconds: 8").await?;
         ns.cordon(&victim.node).await?;
-        ensure!(evict(ns, &victim.name).await?.is_some(), "the victim was not held");
+        ensure!(evict(ns, &victim.name).await?.is_some(), "the pod was not held");
         evict_until_it_passes(ns, &victim).await?;
         events_with(ns, "web", &["HandoverRolledBack"]).await?;
         ns.uncordon(&victim.node).await?;
-        ns.eventually("the restart is withdrawn and the Deployment whole again", SOON, async || {
-            ensure!(slot(ns, "web").await?.is_null(), "the slot is still there");
+        ns.eventually("the restart is rolled back and the Deployment is available", SOON, async || {
+            ensure!(slot(ns, "web").await?.is_null(), "the restart annotation remains");
             let pod = web.only_pod().await?;
             ensure!(pod.uid != victim.uid && web.pods().await?.len() == 1, "{} serves", pod.name);
             Ok(())
@@ -297,7 +298,7 @@ fn a_restart_that_no_node_takes_is_withdrawn_and_blocks_no_release() {
         .await?;
         let hold = hold_in_phase(ns, &victim, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "Expired", "{hold}");
-        ensure!(hold["status"]["message"].as_str().unwrap_or_default().contains("withdrawn"), "{hold}");
+        ensure!(hold["status"]["message"].as_str().unwrap_or_default().contains("rolling back the restart"), "{hold}");
         web.release("2").await?;
         web.available(SOON).await?;
         ensure!(restarts(ns, "web").await? == 1);

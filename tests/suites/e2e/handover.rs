@@ -39,7 +39,7 @@ fn a_drain_is_held_until_the_replacement_serves_and_no_request_fails() {
         let events = events_with(ns, "web", &reasons).await?;
         for reason in reasons {
             let count = events.iter().filter(|event| event.starts_with(reason)).count();
-            ensure!(count == 1, "{reason} was told {count} times: {events:#?}");
+            ensure!(count == 1, "{reason} was emitted {count} times: {events:#?}");
         }
         Ok(())
     });
@@ -77,14 +77,14 @@ fn a_replacement_counts_only_after_min_ready_seconds() {
             leaving = pods.into_iter().find(|pod| pod.uid == victim.uid && pod.terminating).or(leaving);
         }
         let exit = drain.exit(SOON).await?;
-        ensure!(exit.success() && exit.text().contains("is not yet available (0/1, minReadySeconds 12)"), "{exit}");
+        ensure!(exit.success() && exit.text().contains("is not available yet (minReadySeconds: 12)"), "{exit}");
 
         let asked = asked_to_go(&leaving.context("the victim never left")?.pod).context("the victim never left")?;
         let ready = ready_since(&web.only_pod().await?.pod).context("the replacement is not ready")?;
         let served = asked.duration_since(ready);
         ensure!(
             served >= SignedDuration::from_secs(11),
-            "the victim went {served:#} after the replacement was ready: {asked}, {ready}"
+            "the pod was deleted {served:#} after the replacement was ready: {asked}, {ready}"
         );
         Ok(())
     });
@@ -174,7 +174,7 @@ fn twenty_handovers_leave_one_replica_set() {
             web.available(SOON).await?;
         }
         ensure!(holds(ns).await?.len() == 20);
-        ns.eventually("the release has one revision", SOON, async || {
+        ns.eventually("one ReplicaSet remains", SOON, async || {
             let sets = web.replica_sets().await?.len();
             ensure!(sets == 1, "it has {sets}");
             Ok(())
@@ -212,7 +212,7 @@ fn a_replacement_is_kept_off_its_victims_node_though_that_stays_open() {
             Ok(pod)
         });
         let replacement: PodInfo = replacement.await?;
-        ensure!(replacement.node != victim.node, "the replacement is on its victim's node");
+        ensure!(replacement.node != victim.node, "the replacement is on the held pod's node");
         Ok(())
     });
 }
@@ -224,7 +224,7 @@ fn nothing_is_written_while_nothing_changes() {
         let (_, victim) = protected_web(ns.web("web"), "").await?;
         evict_until_it_passes(ns, &victim).await?;
         hold_in_phase(ns, &victim, "Completed").await?;
-        ns.eventually("the policy tells of the handover", SOON, async || {
+        ns.eventually("the policy reports the handover", SOON, async || {
             let policy = ns.get("handoverpolicies.belay.dev", "web").await?;
             ensure!(policy["status"]["lastHandover"]["victim"] == *victim.name, "{policy}");
             Ok(())

@@ -1,4 +1,4 @@
-//! A command outlives its leaders, and the API server.
+//! A command survives the loss of the leader and of the API server.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,14 +15,14 @@ use crate::execute::stage::{
 };
 use crate::karpenter::scene::{PATIENCE, cluster};
 
-/// A write of Belay's that waits in the API server, in words; it is made if the sender says so.
+/// The description of a write that is blocked in admission, and the sender that allows it.
 type Asked = (String, oneshot::Sender<()>);
 
-/// How often is looked for a node to start, or for the end, while nothing is written.
+/// How often to check for a starting node or for completion while there are no writes.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// In their order. The first command ends after the step that precedes the creation of its replacement, since the next leader
-/// cannot know whether that was asked for.
+/// The expected writes, in order. The first command is canceled after the step before its replacement is created,
+/// because the next leader cannot know whether the NodeClaim was requested.
 const WRITES: [&str; 12] = [
     "record: none to Tainting",
     "Node: tainted",
@@ -38,7 +38,7 @@ const WRITES: [&str; 12] = [
     "record: Deleting to none",
 ];
 
-/// Absent for a write that is none of a command's, or repeats its step.
+/// Describes a write. Returns `None` if the write is not part of a command, or does not change the step.
 fn in_words(request: &Value) -> Option<String> {
     let (old, new) = (&request["oldObject"], &request["object"]);
     let step = |plan: &Value| plan["status"]["execution"]["step"].as_str().unwrap_or("none").to_owned();
@@ -52,7 +52,7 @@ fn in_words(request: &Value) -> Option<String> {
     }
 }
 
-/// Has each write of a command wait for the test.
+/// Installs a webhook that blocks each write of a command until the test allows it.
 async fn intercept(ns: &Namespace) -> anyhow::Result<(Webhook, mpsc::UnboundedReceiver<Asked>)> {
     let (sender, asked) = mpsc::unbounded_channel();
     let refusal = move |request: Value| {
@@ -63,7 +63,7 @@ async fn intercept(ns: &Namespace) -> anyhow::Result<(Webhook, mpsc::UnboundedRe
             }
             let (allow, allowed) = oneshot::channel();
             sender.send((in_words(&request)?, allow)).ok()?;
-            allowed.await.err().map(|_| json!({"code": 503, "message": "who asked has died"}))
+            allowed.await.err().map(|_| json!({"code": 503, "message": "the client was killed"}))
         }
     };
     let webhook = Webhook::serve(ns, "writes", refusal).await?;
@@ -92,7 +92,7 @@ async fn is_replaced(ns: &Namespace, pool: &Pool<'_>, old: &str) -> anyhow::Resu
     ensure_nothing_is_left(ns).await
 }
 
-/// Kills the leader whenever it is about to make a write that none has tried before, which is just after the write before.
+/// Kills the leader before each write that no leader has attempted yet, which is just after the previous write.
 #[test]
 fn a_command_is_completed_or_undone_by_the_next_leader_after_every_single_write() {
     let cluster = cluster();
@@ -107,7 +107,7 @@ fn a_command_is_completed_or_undone_by_the_next_leader_after_every_single_write(
         let work = async {
             while tried.len() < WRITES.len() || is_replaced(ns, &pool, &old).await.is_err() {
                 let Ok(write) = tokio::time::timeout(LOOK, asked.recv()).await else {
-                    // Karpenter may have changed the node meanwhile; then it is met again.
+                    // This can conflict with a write by Karpenter. The next iteration retries.
                     drop(start_node(ns).await);
                     continue;
                 };
@@ -132,13 +132,13 @@ fn a_command_is_completed_or_undone_by_the_next_leader_after_every_single_write(
     });
 }
 
-/// The leader that has ended it would leave the node alone for minutes.
+/// Waits for cleanup and kills the leader, which would otherwise back off from the node for minutes.
 async fn after_the_withdrawal(
     ns: &Namespace,
     belay: &Belay,
     asked: &mut mpsc::UnboundedReceiver<Asked>,
 ) -> anyhow::Result<()> {
-    // The last write is asked for again where a plan was published meanwhile.
+    // Belay retries the last write if a plan was published in the meantime.
     let repeated = async {
         while let Some((_, allow)) = asked.recv().await {
             let _ = allow.send(());
@@ -164,7 +164,7 @@ fn karpenter_keeps_a_replacement_that_is_still_empty_and_the_command_goes_on_aft
 
         belay.scale(ns, "controller", 0, PATIENCE).await?;
         let new = start_nodes(ns).await?;
-        ns.eventually("Karpenter has looked at the empty node, and says that it may not go", PATIENCE, async || {
+        ns.eventually("Karpenter reports that the empty node is blocked", PATIENCE, async || {
             let of = format!("--field-selector=reason=DisruptionBlocked,involvedObject.name={new}");
             let told = cluster.kubectl(["get", "events", "--all-namespaces", &of]).ok().await?;
             ensure!(told.contains("karpenter.sh/do-not-disrupt"), "{told}");
@@ -173,7 +173,7 @@ fn karpenter_keeps_a_replacement_that_is_still_empty_and_the_command_goes_on_aft
         .await?;
         ensure!(karpenter.decisions()?.is_empty() && status(ns).await?["execution"]["step"] == "Launching");
 
-        // The outage comes when the leader has decided to delete the node.
+        // Start the outage when the leader has decided to delete the node.
         let (webhook, mut asked) = intercept(ns).await?;
         belay.scale(ns, "controller", 2, PATIENCE).await?;
         let waiting = tokio::time::timeout(PATIENCE, async {
@@ -192,7 +192,7 @@ fn karpenter_keeps_a_replacement_that_is_still_empty_and_the_command_goes_on_aft
 
         let replaced = ns.eventually("the node is replaced", 2 * PATIENCE, async || is_replaced(ns, &pool, &old).await);
         let (replaced, withdrawals) = (replaced.await, told(&cluster, "ConsolidationWithdrawn").await?);
-        ensure!(withdrawals.is_empty(), "the command has not gone on: {withdrawals:?}");
+        ensure!(withdrawals.is_empty(), "the command was canceled: {withdrawals:?}");
         replaced?;
         drop(webhook);
         web.available(PATIENCE).await?;

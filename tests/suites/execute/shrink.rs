@@ -14,15 +14,15 @@ use crate::execute::stage::{
 };
 use crate::karpenter::scene::{NEVER, PATIENCE, PODS_PER_NODE, Scene, cluster, counted};
 
-/// Set: larger pools are watched for ten minutes, beside the same cluster with Karpenter alone.
+/// If set, the test watches larger pools for ten minutes and compares them with a Karpenter-only cluster.
 const LONG: &str = "BELAY_EXECUTE_LONG";
 
 const TEN_MINUTES: Duration = Duration::from_mins(10);
 
-/// Karpenter looks every 10 seconds, and waits 15 before it acts.
+/// Karpenter checks every 10 seconds, and waits 15 seconds before it acts.
 const KARPENTERS_TURN: Duration = Duration::from_secs(25);
 
-/// A pool of which half is used, and one whose only node is too large.
+/// A half-used pool, and a pool whose only node is too large.
 struct Underused<'a> {
     shop: Scene<'a>,
     single: Pool<'a>,
@@ -41,7 +41,7 @@ impl<'a> Underused<'a> {
     }
 }
 
-/// The names of the NodeClaims to which a user has done this since then.
+/// Returns the names of the NodeClaims on which `user` has performed `verb` since `since`.
 fn claims(cluster: &Cluster, user: &str, verb: &str, since: Timestamp) -> anyhow::Result<Vec<String>> {
     let mut writes = cluster.writes_by(user)?;
     writes
@@ -130,7 +130,7 @@ fn underused_pools_shrink_a_held_pod_loses_no_request_and_karpenter_undoes_nothi
             let by_karpenter =
                 ["create", "delete"].map(|verb| claims(alone, USER, verb, since).map(|all| all.len()).ok());
             println!(
-                "nodes and money: {before:?} before, {after:?} with Belay after {shrunk:?}, {left:?} with Karpenter alone"
+                "nodes and cost: {before:?} before, {after:?} with Belay after {shrunk:?}, {left:?} with Karpenter alone"
             );
             println!(
                 "NodeClaims created and deleted: {:?} by Belay, {by_karpenter:?} by Karpenter alone",

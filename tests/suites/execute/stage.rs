@@ -1,4 +1,4 @@
-//! Words that the tests of commands share.
+//! Helpers shared by the `Execute` mode tests.
 
 use std::time::Duration;
 
@@ -14,14 +14,14 @@ const TAINT: &str = "belay.dev/consolidating";
 const STARTING: &str = "example.com/starting";
 const LABEL: &str = "belay.dev/replacement";
 
-/// The CPUs of the types that a pool may launch once it is opened; it begins with the largest alone.
+/// The CPU counts of the instance types that a pool can launch after [`open`]. Before that, only the largest.
 const SIZES: [u32; 3] = [1, 2, 4];
 
 fn type_name(cpus: u32) -> String {
     format!("c-{cpus}x-amd64-linux")
 }
 
-/// As Karpenter's kwok provider has it.
+/// Returns an instance type as Karpenter's kwok provider defines it.
 fn instance_type(cpus: u32) -> Value {
     let price = f64::from(cpus) * (0.025 + 0.001 * 2.0 * f64::from(1 << 30) / 1e9);
     let is = |key: &str, value: &str| json!({"key": key, "operator": "In", "values": [value]});
@@ -35,14 +35,14 @@ fn instance_type(cpus: u32) -> Value {
     })
 }
 
-/// The chart's values. Of several pools each is searched for itself, or one command would do for all of them.
+/// Returns the chart values. Multiple pools are searched separately, otherwise one command would cover them all.
 pub(crate) fn values(mode: &str, pools: &[&Namespace]) -> Value {
     let pools: Vec<&str> = pools.iter().map(|ns| ns.name()).collect();
     let coverage = if pools.len() > 1 { "NodePool" } else { "Cluster" };
     json!({"consolidation": {"mode": mode, "executeNodePools": pools, "instanceTypes": "types", "coverage": coverage}})
 }
 
-/// Installs Belay in the mode `Execute` for the pools of these namespaces.
+/// Installs Belay in `Execute` mode for the pools of these namespaces.
 pub(crate) async fn install(cluster: &Cluster, pools: &[&Namespace]) -> anyhow::Result<Belay> {
     let belay = cluster.install_belay(values("Execute", pools)).await?;
     let types = format!("--from-literal=types.json={}", json!(SIZES.map(instance_type)));
@@ -50,8 +50,8 @@ pub(crate) async fn install(cluster: &Cluster, pools: &[&Namespace]) -> anyhow::
     Ok(belay)
 }
 
-/// One pod on a node that is four times as large as it and its stand-in need. A further node of its pool has started when the
-/// test [says so](start_nodes), and not before.
+/// Creates one pod on a node that is four times as large as the pod and its replacement need. New nodes in the pool
+/// keep a startup taint until the test calls [`start_nodes`].
 pub(crate) async fn singleton(ns: &Namespace) -> anyhow::Result<(Pool<'_>, Workload)> {
     let pool = Pool::create(ns, Consolidation::WhenEmptyOrUnderutilized, NEVER).await?;
     let taints =
@@ -68,7 +68,7 @@ pub(crate) async fn singleton(ns: &Namespace) -> anyhow::Result<(Pool<'_>, Workl
     Ok((pool, web))
 }
 
-/// Lets the pool of a namespace be consolidated, by Belay or by Karpenter, and launch smaller types.
+/// Allows Belay or Karpenter to consolidate a namespace's pool, and allows smaller instance types.
 pub(crate) async fn open(ns: &Namespace, is_handed_over: bool) -> anyhow::Result<()> {
     let mut budgets = vec![json!({"nodes": "100%"})];
     budgets.extend(is_handed_over.then(|| json!({"nodes": "0", "reasons": ["Underutilized"]})));
@@ -85,12 +85,12 @@ pub(crate) async fn patch(ns: &Namespace, resource: &str, name: &str, patch: &Va
     ns.kubectl(["patch", resource, name, "--type=merge", "-p", &patch.to_string()]).ok().await.map(drop)
 }
 
-/// Waits until a node of the singleton's pool is starting, and lets it have started; answers its name.
+/// Waits for a starting node in the singleton's pool, removes its startup taint, and returns its name.
 pub(crate) async fn start_nodes(ns: &Namespace) -> anyhow::Result<String> {
     ns.eventually("a node is starting", PATIENCE, async || start_node(ns).await?.context("none is")).await
 }
 
-/// The same without waiting.
+/// Like [`start_nodes`], without waiting.
 pub(crate) async fn start_node(ns: &Namespace) -> anyhow::Result<Option<String>> {
     let nodes = ns.list("nodes").await?;
     let starts = |node: &&Value| {
@@ -108,17 +108,17 @@ pub(crate) async fn start_node(ns: &Namespace) -> anyhow::Result<Option<String>>
     Ok(Some(name.to_owned()))
 }
 
-/// Ends the leader with SIGKILL, and frees its Lease, so that nobody waits for that to run out. The next leader knows of no
-/// backoff.
+/// Kills the leader with SIGKILL, and deletes its Lease so that the next leader starts immediately. The next leader
+/// has no backoff state.
 pub(crate) async fn kill_the_leader(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
-    belay.lose(&ns.eventually("somebody leads", PATIENCE, async || belay.leader().await).await?).await?;
+    belay.lose(&ns.eventually("a leader is elected", PATIENCE, async || belay.leader().await).await?).await?;
     let free = ["delete", "lease/belay-controller", "--namespace=belay-system"];
     ns.cluster().kubectl(free).ok().await.map(drop)
 }
 
-/// Waits until nothing is left of a command, and one more Event than `before` tells of a withdrawal; answers its note.
+/// Waits until a command is cleaned up and has one `ConsolidationWithdrawn` Event not in `before`. Returns its note.
 pub(crate) async fn withdrawn(ns: &Namespace, before: &[String]) -> anyhow::Result<String> {
-    ns.eventually("the command is withdrawn, and that is told once", PATIENCE, async || {
+    ns.eventually("the command is withdrawn with one Event", PATIENCE, async || {
         ensure_nothing_is_left(ns).await?;
         let mut notes = told(ns.cluster(), "ConsolidationWithdrawn").await?;
         notes.retain(|note| !before.contains(note));
@@ -128,12 +128,12 @@ pub(crate) async fn withdrawn(ns: &Namespace, before: &[String]) -> anyhow::Resu
     .await
 }
 
-/// `status` of the ConsolidationPlan.
+/// Returns the status of the ConsolidationPlan.
 pub(crate) async fn status(ns: &Namespace) -> anyhow::Result<Value> {
     Ok(ns.get("consolidationplan", "cluster").await?["status"].take())
 }
 
-/// Waits until a command waits for its replacement, which exists; answers that NodeClaim.
+/// Waits until a command is in the `Launching` step and its replacement exists. Returns the NodeClaim.
 pub(crate) async fn launching(ns: &Namespace) -> anyhow::Result<Value> {
     ns.eventually("a command waits for its replacement", PATIENCE, async || {
         let status = status(ns).await?;
@@ -143,26 +143,26 @@ pub(crate) async fn launching(ns: &Namespace) -> anyhow::Result<Value> {
     .await
 }
 
-/// There is no record, taint, label or annotation of a command, and no NodeClaim without a node.
+/// Checks that no record, taint, label or annotation of a command remains, and that every NodeClaim has a node.
 pub(crate) async fn ensure_nothing_is_left(ns: &Namespace) -> anyhow::Result<()> {
     let execution = &status(ns).await?["execution"];
     ensure!(execution.is_null(), "{execution}");
     ensure_nodes_are_clean(ns).await
 }
 
-/// The same where there may be no ConsolidationPlan.
+/// Like [`ensure_nothing_is_left`], but does not require a ConsolidationPlan.
 pub(crate) async fn ensure_nodes_are_clean(ns: &Namespace) -> anyhow::Result<()> {
     for object in ns.list("nodes,nodeclaims").await? {
         let (meta, taints) = (&object["metadata"], object["spec"]["taints"].to_string());
         let is_marked = !meta["labels"][LABEL].is_null() || !meta["annotations"][ANNOTATION_DO_NOT_DISRUPT].is_null();
         ensure!(!is_marked && !taints.contains(TAINT), "{meta}: {taints}");
-        ensure!(!taints.contains(STARTING) && meta["deletionTimestamp"].is_null(), "{} comes or goes", meta["name"]);
+        ensure!(!taints.contains(STARTING) && meta["deletionTimestamp"].is_null(), "{} is in transition", meta["name"]);
         ensure!(object["kind"] == "Node" || object["status"]["nodeName"].is_string(), "{} has no node", meta["name"]);
     }
     Ok(())
 }
 
-/// The notes of the Events of this reason on the ConsolidationPlan.
+/// Returns the notes of the ConsolidationPlan's Events with this reason.
 pub(crate) async fn told(cluster: &Cluster, reason: &str) -> anyhow::Result<Vec<String>> {
     let of = format!("--field-selector=involvedObject.kind=ConsolidationPlan,reason={reason}");
     let notes = r#"--output=jsonpath={range .items[*]}{.message}{"\n"}{end}"#;
@@ -171,7 +171,7 @@ pub(crate) async fn told(cluster: &Cluster, reason: &str) -> anyhow::Result<Vec<
     Ok(exit.stdout().lines().map(str::to_owned).collect())
 }
 
-/// How many nodes these pools have, and what they cost an hour.
+/// Returns the node count and the hourly cost of these pools.
 pub(crate) async fn nodes_and_money(pools: &[&Pool<'_>]) -> anyhow::Result<(usize, f64)> {
     let (mut nodes, mut money) = (0, 0.0);
     for pool in pools {

@@ -49,7 +49,7 @@ async fn the_replacement_never_comes(ns: &Namespace, belay: &Belay) -> anyhow::R
     let (meta, node_pool) = (&claim["metadata"], ns.get("nodepool", ns.name()).await?);
     let hash = "karpenter.sh/nodepool-hash";
     ensure!(meta["annotations"][hash] == node_pool["metadata"]["annotations"][hash], "{claim:#}");
-    // As Karpenter does when there is no capacity, or its patience ends.
+    // Karpenter does this if there is no capacity or the launch times out.
     ns.kubectl(["delete", "nodeclaim", meta["name"].as_str().unwrap_or_default(), "--wait=false"]).ok().await?;
     let note = withdrawn(ns, &[]).await?;
     let count = counted(belay, "belay_consolidation_commands_withdrawn_total", "ReplacementFailed").await?;
@@ -57,12 +57,12 @@ async fn the_replacement_never_comes(ns: &Namespace, belay: &Belay) -> anyhow::R
     Ok(note)
 }
 
-/// As `belay plan` says that it is done, while the replacement is far from having started.
+/// Cancels the command as `belay plan` advises, long before the replacement has started.
 async fn somebody_stops_it(ns: &Namespace, belay: &Belay, node: &str, told: &[String]) -> anyhow::Result<String> {
     kill_the_leader(ns, belay).await?;
     launching(ns).await?;
     let said = belay.run(["plan"]).await?.ok().await?;
-    ensure!(said.contains("Being carried out: Launching") && said.contains(ANNOTATION_DO_NOT_DISRUPT), "{said}");
+    ensure!(said.contains("Executing: Launching") && said.contains(ANNOTATION_DO_NOT_DISRUPT), "{said}");
     ns.kubectl(["annotate", "node", node, &format!("{ANNOTATION_DO_NOT_DISRUPT}=true")]).ok().await?;
     ns.eventually("the taint is off, and the annotation stays", PATIENCE, async || {
         let node = ns.get("node", node).await?;

@@ -1,4 +1,4 @@
-//! The API server is away for a while: the machine dies that it runs on.
+//! The API server is temporarily unavailable because its machine is lost.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ fn a_handover_survives_an_api_server_that_is_killed_and_comes_back_at_once() {
         let second = scene.web.only_pod().await?;
         ensure!(second.node != first.node, "the replacement is on the drained node");
 
-        // The caches see again: the way back is a handover like any other.
+        // The caches have recovered, so a second handover works normally.
         ns.uncordon(&first.node).await?;
         let back = ns.drain(&second.node, &["--timeout=240s"]).await?;
         let exit = back.exit(PATIENCE).await?;
@@ -35,7 +35,7 @@ fn a_handover_survives_an_api_server_that_is_killed_and_comes_back_at_once() {
         let hold = hold_in_phase(ns, &second, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
         let (count, revision) = (restarts(ns, "web").await?, scene.revision().await?);
-        ensure!(count == 2, "{count} restarts for two victims");
+        ensure!(count == 2, "{count} restarts for two held pods");
         ensure!((2..=3).contains(&revision), "revision {revision}");
         let served = scene.load.stop().await;
         ensure!(served.failed() == 0 && served.ok > 0, "{served}");
@@ -52,10 +52,10 @@ fn a_handover_goes_on_after_an_outage_in_which_nobody_could_lead() {
         let controllers = belay.controller_pods().await?;
         die(ns).await?;
         let nobody_leads = ns
-            .eventually("nobody leads", PATIENCE, async || {
+            .eventually("there is no leader", PATIENCE, async || {
                 for pod in &controllers {
                     let leading = metric(belay, pod, "belay_leader").await?;
-                    ensure!(leading == 0.0, "{} says that it leads", pod.name);
+                    ensure!(leading == 0.0, "{} reports that it is the leader", pod.name);
                 }
                 Ok(())
             })
@@ -76,7 +76,7 @@ pub(crate) async fn rise(ns: &Namespace) -> anyhow::Result<()> {
     ns.cluster().control_plane().raise_machine().await
 }
 
-/// Waits for the end of a drain, and starts it again where it gave up because of the outage, as a person would.
+/// Waits for a drain to complete. Like a user, restarts the drain if it failed because of the outage.
 async fn drained(ns: &Namespace, scene: &Scene, mut drain: Running) -> anyhow::Result<()> {
     loop {
         let exit = drain.exit(PATIENCE).await?;
@@ -86,15 +86,15 @@ async fn drained(ns: &Namespace, scene: &Scene, mut drain: Running) -> anyhow::R
         let text = exit.text();
         let outage = ["refused", "EOF", "reset by peer", "not yet ready", "ServiceUnavailable", "unable to connect"];
         ensure!(outage.iter().any(|words| text.contains(words)), "the drain did not fail by the outage: {exit}");
-        // Answered again: the control plane was started before.
+        // The control plane has already been restarted.
         ns.eventually("the API server answers", SOON, async || restarts(ns, "web").await.map(drop)).await?;
         drain = scene.drain(ns).await?;
     }
 }
 
-/// The API server that is new has asked Belay about every eviction: what follows is Belay's doing.
+/// Checks that the restarted API server never failed open, so that later results are due to Belay.
 async fn held_since_the_start(ns: &Namespace) -> anyhow::Result<()> {
     let unheld = failed_open(ns).await?;
-    ensure!(unheld == 0.0, "{unheld} evictions passed because the API server reached no webhook replica");
+    ensure!(unheld == 0.0, "{unheld} evictions were allowed because the API server reached no webhook replica");
     Ok(())
 }

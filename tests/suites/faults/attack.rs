@@ -1,7 +1,7 @@
-//! Somebody in the cluster sends the webhook what no API server sends, while a drain is held.
+//! Clients in the cluster send malformed and slow requests to the webhook while a drain is held.
 //!
-//! Callers of a webhook are not told apart, so what protects it is what it bears: below the number of connections that it
-//! takes at once, the API server is served as if nobody else were there.
+//! The webhook does not authenticate callers, so it relies on its limits. Below the connection limit, other clients
+//! must not affect the API server's requests.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,24 +18,23 @@ use crate::faults::stage::{PATIENCE, Scene, fault};
 use crate::faults::webhook::failed_open;
 use crate::support::SOON;
 
-/// Attackers of each kind at each replica. All of them together stay below the connections that a replica takes.
+/// Clients of each kind per replica. The total is below a replica's connection limit.
 const EACH: usize = 20;
 
-/// How long an attacker rests between two connections: what is tested is what they do to the webhook, not that they
-/// leave the machine without a processor.
+/// The pause between a client's connections, so that the test loads the webhook without starving the machine of CPU.
 const REST: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy)]
 enum Kind {
-    /// Speaks no TLS.
+    /// Sends bytes that are not TLS.
     Noise,
-    /// A request's head, a byte now and then.
+    /// Sends the request headers one byte at a time.
     SlowHead,
-    /// A body that is never all there.
+    /// Sends an incomplete body.
     HalfBody,
-    /// Large, and no review.
+    /// Sends a large body that is not an AdmissionReview.
     LargeBody,
-    /// A review of nothing, after it many more on the same connection, whose answers it does not read.
+    /// Sends many minimal reviews on one connection, and never reads the responses.
     DeafAsker,
 }
 
@@ -67,25 +66,25 @@ fn a_drain_is_held_and_ends_as_if_nobody_attacked_the_webhook() {
         ensure!(exit.success(), "{exit}");
         drop(attackers);
         let unheld = failed_open(ns).await? - unheld;
-        ensure!(unheld == 0.0, "{unheld} evictions passed because the webhook did not answer in time");
+        ensure!(unheld == 0.0, "{unheld} evictions were allowed because the webhook did not answer in time");
         let restarted = |pods: &[PodInfo]| pods.iter().map(|pod| (pod.uid.clone(), pod.restarts())).collect::<Vec<_>>();
         let after = belay.webhook_pods().await?;
-        ensure!(restarted(&before) == restarted(&after), "a replica died of it: {:?}", restarted(&after));
+        ensure!(restarted(&before) == restarted(&after), "a replica restarted: {:?}", restarted(&after));
         eprintln!("{} hostile connections meanwhile", done.load(Ordering::Relaxed));
         scene.handed_over(ns).await
     });
 }
 
-/// One connection after the other, until the task is dropped.
+/// Opens connections one after another, until the task is dropped.
 async fn attack(kind: Kind, address: SocketAddr, caller: Caller, done: Arc<AtomicUsize>) {
     loop {
-        // Whatever the webhook does to it, it comes again.
+        // Reconnect regardless of the result.
         let _ = once(kind, address, &caller, &done).await;
         tokio::time::sleep(REST).await;
     }
 }
 
-/// One connection; counted once the webhook has taken it.
+/// Makes one connection, and counts it after the TLS handshake.
 async fn once(kind: Kind, address: SocketAddr, caller: &Caller, done: &AtomicUsize) -> anyhow::Result<()> {
     let head = |more: &str| format!("{}{more}\r\n", eviction_head());
     let mut stream = TcpStream::connect(address).await?;

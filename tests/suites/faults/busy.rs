@@ -1,4 +1,4 @@
-//! The busy hints end true, whatever dies while they are written.
+//! Busy hints become correct even if a component is killed while they are written.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,7 +19,7 @@ fn a_leader_that_is_killed_while_it_annotates_a_hundred_pods_leaves_none_out_and
     fault("busy-leader", async |ns: &Namespace, belay: &Belay| {
         ns.nodes(2).await?;
         let arc = Player::start(ns).await?;
-        // Nobody is there while the runners are made and get their jobs.
+        // Belay is not running while the runners are created and get their jobs.
         let away = async {
             scale(ns, belay, "webhook", 0).await?;
             scale(ns, belay, "controller", 0).await?;
@@ -28,7 +28,7 @@ fn a_leader_that_is_killed_while_it_annotates_a_hundred_pods_leaves_none_out_and
             for runner in runners.iter().step_by(2) {
                 arc.assign(runner, Listener::New).await?;
             }
-            // So slowly that it is still at it when a standby has started: that leaves a minute and a half.
+            // At this rate the writes take about 90 s, so they are still in progress when a standby has started.
             writes_per_second(ns, 1).await?;
             scale(ns, belay, "controller", 1).await?;
             ns.eventually("some are annotated", PATIENCE, async || {
@@ -66,7 +66,7 @@ fn hints_are_true_after_an_outage_of_the_api_server() {
         for runner in before {
             arc.assign(runner, Listener::Old).await?;
         }
-        // With their hints written, being written, or not: it is gone at once.
+        // Kill the API server immediately, whether or not the hints have been written.
         die(ns).await?;
         rise(ns).await?;
         for runner in after {
@@ -81,13 +81,13 @@ fn hints_are_true_after_an_outage_of_the_api_server() {
         let busy = before.iter().chain(after).map(|name| (name.as_str(), true));
         let jobs: Vec<_> = busy.chain(never.iter().map(|name| (name.as_str(), false))).collect();
         all_told(ns, &jobs).await?;
-        // A job of whose hint nobody could tell before is seen at its eviction, too.
+        // Evictions also see the jobs that were reported after the outage.
         for runner in after {
             held_as(ns, runner, "PodBusy").await?;
         }
         let mut counts = BTreeMap::new();
         succeeded(ns)?.into_iter().for_each(|name| *counts.entry(name).or_insert(0) += 1);
-        // A write that was under way when the server died may not be in its log.
+        // A write that was in flight when the API server was killed may be missing from the audit log.
         ensure!(counts.values().all(|count| *count == 1), "written more than once: {counts:?}");
         ensure!(never.iter().all(|name| !counts.contains_key(name)), "idle ones were written to: {counts:?}");
         ensure!(arc.lost().is_empty(), "{:?}", arc.lost());
@@ -111,7 +111,7 @@ fn pods_that_are_created_while_a_webhook_replica_dies_are_told_by_the_controller
         let jobs: Vec<_> = runners.iter().enumerate().map(|(index, name)| (name.as_str(), index % 4 == 0)).collect();
         all_told(ns, &jobs).await?;
         let late = written(ns)?.len() - runners.iter().step_by(4).count();
-        eprintln!("{late} of {} runners were told after their create", runners.len());
+        eprintln!("{late} of {} runners got their hints after creation", runners.len());
         Ok(())
     });
 }
@@ -128,7 +128,7 @@ fn a_busy_pod_is_held_while_no_controller_runs_and_told_once_one_does() {
             scale(ns, belay, "controller", 0).await?;
             arc.assign(runner, Listener::New).await?;
             held_as(ns, runner, "PodBusy").await?;
-            ns.throughout("it is held, and told by nobody", Duration::from_secs(5), async || {
+            ns.throughout("the pod is held and has idle hints", Duration::from_secs(5), async || {
                 held_as(ns, runner, "PodBusy").await?;
                 ensure_told(&ns.pod_info(runner).await?, IDLE, &[])
             })
@@ -141,14 +141,14 @@ fn a_busy_pod_is_held_while_no_controller_runs_and_told_once_one_does() {
     });
 }
 
-/// Waits until every pod is told as what it is.
+/// Waits until every pod has the hints for its state.
 async fn all_told(ns: &Namespace, jobs: &[(&str, bool)]) -> anyhow::Result<()> {
-    ns.eventually("every pod is told as what it is", PATIENCE, async || {
+    ns.eventually("every pod has the expected hints", PATIENCE, async || {
         let pods = ns.pods("actions-ephemeral-runner=True").await?;
         for (name, busy) in jobs {
             let pod = pods.iter().find(|pod| pod.name == *name).with_context(|| format!("{name} is gone"))?;
             ensure_told(pod, if *busy { WORKING } else { IDLE }, &[])
-                .with_context(|| format!("{} of {} bear something", count(&pods), jobs.len()))?;
+                .with_context(|| format!("{} of {} have hints", count(&pods), jobs.len()))?;
         }
         Ok(())
     })
@@ -159,7 +159,7 @@ fn count(pods: &[belay_e2e::world::PodInfo]) -> usize {
     pods.iter().filter(|pod| !marks(pod).is_empty()).count()
 }
 
-/// Each of these pods was written to once.
+/// Checks that each of these pods was written exactly once.
 fn once_each(ns: &Namespace, jobs: &[(&str, bool)]) -> anyhow::Result<()> {
     let (mut written, mut names) = (written(ns)?, jobs.iter().map(|(name, _)| *name).collect::<Vec<_>>());
     written.sort();
@@ -168,7 +168,7 @@ fn once_each(ns: &Namespace, jobs: &[(&str, bool)]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// How fast the programs write that start from now on.
+/// Sets `writesPerSecond` for Belay processes that start after this call.
 async fn writes_per_second(ns: &Namespace, rate: u32) -> anyhow::Result<()> {
     let kubectl = |args: [&str; 3]| {
         ns.cluster().kubectl(args.into_iter().chain(["--namespace", SYSTEM, "configmap/belay-config"]))

@@ -1,4 +1,4 @@
-//! All controllers are gone for good: the webhook replicas end every hold by themselves.
+//! Without any controller, the webhook replicas still release every hold at its deadline.
 
 use std::time::Duration;
 
@@ -10,11 +10,11 @@ use crate::faults::stage::{PATIENCE, Scene, fault, finally, metric, strand_contr
 use crate::faults::webhook::kill_and_await;
 use crate::support::{SOON, hold_in_phase, restarts};
 
-/// Refuses after Belay has let go, so that the victim is there to be asked for again.
+/// Denies the eviction after Belay's release, so that the client keeps retrying.
 const BUDGET: &str = "apiVersion: policy/v1\nkind: PodDisruptionBudget\nmetadata: {name: web}\nspec:\n  minAvailable: \
                       1\n  selector: {matchLabels: {app: web}}\n";
 
-/// What kubectl says of it.
+/// The message that kubectl prints when the PodDisruptionBudget denies the eviction.
 const BY_THE_BUDGET: &str = "would violate the pod's disruption budget";
 
 #[test]
@@ -26,7 +26,7 @@ fn without_controllers_a_hold_ends_at_its_deadline_and_stays_ended_across_restar
             ns.apply(BUDGET).await?;
             let drain = scene.drain(ns).await?;
             drain.line(&format!("belay: holding {}", scene.victim.name), SOON).await?;
-            drain.line("belay: released after its deadline", PATIENCE).await?;
+            drain.line("belay: the hold timed out", PATIENCE).await?;
             drain.line(BY_THE_BUDGET, PATIENCE).await?;
 
             for replica in belay.webhook_pods().await? {
@@ -39,7 +39,7 @@ fn without_controllers_a_hold_ends_at_its_deadline_and_stays_ended_across_restar
                 let series = "belay_eviction_reviews_total{decision=\"Allow\",reason=\"DeadlinePassed\"}";
                 released += metric(belay, &replica, series).await?;
             }
-            // Not the API server, failing open, but replicas that know the deadline from the record.
+            // The replicas read the deadline from the EvictionHold. The API server did not just fail open.
             ensure!(released > 0.0, "no replica released it after the restarts");
             let later: Vec<_> = drain.lines().split_off(since).into_iter().map(|line| line.text).collect();
             ensure!(!later.iter().any(|line| line.contains("belay: holding")), "held again: {later:#?}");
@@ -47,7 +47,7 @@ fn without_controllers_a_hold_ends_at_its_deadline_and_stays_ended_across_restar
             ns.kubectl(["delete", "pdb", "web"]).ok().await?;
             let exit = drain.exit(PATIENCE).await?;
             ensure!(exit.success(), "{exit}");
-            ensure!(restarts(ns, "web").await? == 0, "somebody restarted the Deployment");
+            ensure!(restarts(ns, "web").await? == 0, "the Deployment was restarted");
             Ok(())
         });
         finally(body, strand_controllers(ns, belay, false)).await?;
@@ -57,7 +57,7 @@ fn without_controllers_a_hold_ends_at_its_deadline_and_stays_ended_across_restar
     });
 }
 
-/// Waits until the drain was refused by the budget two more times.
+/// Waits until the PodDisruptionBudget has denied the eviction two more times.
 async fn refused_twice_more(ns: &Namespace, drain: &Running) -> anyhow::Result<()> {
     let refusals = || drain.lines().iter().filter(|line| line.text.contains(BY_THE_BUDGET)).count();
     let goal = refusals() + 2;

@@ -1,4 +1,4 @@
-//! The leading controller dies, or sleeps through its lead.
+//! The leader is killed, or is paused until its Lease expires.
 
 use std::time::Duration;
 
@@ -25,8 +25,8 @@ fn the_standby_ends_the_handover_of_a_leader_whose_machine_is_lost() {
         for reason in ["EvictionHeld", "HandoverStarted", "EvictionReleased"] {
             let told = events(ns, "web").await?;
             let count = told.iter().filter(|event| event.starts_with(reason)).count();
-            // An Event may be lost with the leader that was about to write it; it is never told twice.
-            ensure!(count <= 1, "{reason} was told {count} times: {told:#?}");
+            // An Event may be lost with the leader that was about to write it, but it is never emitted twice.
+            ensure!(count <= 1, "{reason} was emitted {count} times: {told:#?}");
         }
         Ok(())
     });
@@ -36,7 +36,7 @@ fn the_standby_ends_the_handover_of_a_leader_whose_machine_is_lost() {
 fn a_leader_killed_between_taking_a_hold_up_and_the_restart_restarts_once_when_it_is_back() {
     fault("leader-killed", async |ns: &Namespace, belay: &Belay| {
         let scene = Scene::set(ns, Duration::from_secs(2), "").await?;
-        // The leader takes the hold up and gets no further: the only way to stop it at this very point from outside.
+        // The leader activates the hold but cannot restart. This is the only external way to stop it at this point.
         let right = Right::take(ns, "controller", "patch", "deployments.apps").await?;
         let body = async {
             let drain = scene.drain(ns).await?;
@@ -79,7 +79,7 @@ fn with_the_controller_scaled_to_zero_no_hold_begins_and_everybody_is_told() {
         let body = async {
             scale(ns, belay, "controller", 0).await?;
             let explained = belay.run(["explain", "pod", &scene.victim.name, "-n", ns.name()]).await?.ok().await?;
-            ensure!(explained.contains("passes (NoController)"), "{explained}");
+            ensure!(explained.contains("allowed (NoController)"), "{explained}");
             let exit = scene.drain(ns).await?.exit(PATIENCE).await?;
             let (passed, told) =
                 (!exit.text().contains("holding"), exit.text().contains("controller is scaled to zero"));
@@ -108,31 +108,30 @@ fn a_leader_that_was_paused_past_its_lead_writes_nothing_when_it_goes_on() {
         scene.restarted(ns).await?;
 
         let before = written_by(ns, &stale)?.len();
-        ensure!(before > 0, "the audit log does not tell what {} writes", stale.name);
-        // It wakes up believing that it leads, with a hold to take up in its watches.
+        ensure!(before > 0, "the audit log has no writes by {}", stale.name);
+        // The process resumes as if it were still the leader, with a new hold in its watches.
         drop(paused);
         let exit = drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
-        ns.eventually("the stale leader knows that it leads no more", SOON, async || {
+        ns.eventually("the stale leader steps down", SOON, async || {
             let leading = metric(belay, &stale, "belay_leader").await?;
-            ensure!(leading == 0.0, "it says that it leads");
+            ensure!(leading == 0.0, "belay_leader is still 1");
             Ok(())
         })
         .await?;
         scene.handed_over(ns).await?;
 
         let since = written_by(ns, &stale)?.split_off(before);
-        // A renewal that was under way when it was stopped meets a Lease that has changed since.
+        // A Lease renewal that was in flight when the process was paused fails with a conflict.
         let refused =
             |write: &Value| write["objectRef"]["resource"] == "leases" && write["responseStatus"]["code"] == 409;
         ensure!(since.iter().all(refused), "the stale leader wrote {since:#?}");
-        ensure!(belay.leader().await?.name == next.name, "the lead has changed again");
+        ensure!(belay.leader().await?.name == next.name, "the leader has changed again");
         Ok(())
     });
 }
 
-/// What the program of a pod asked the API server to write, from the audit log: the token of a pod's ServiceAccount
-/// names the pod.
+/// Returns a pod's write requests from the audit log. The pod's ServiceAccount token identifies the pod.
 fn written_by(ns: &Namespace, pod: &PodInfo) -> anyhow::Result<Vec<Value>> {
     let log = std::fs::read_to_string(ns.cluster().control_plane().audit_log())?;
     // The last line may still be being written.

@@ -1,4 +1,4 @@
-//! The webhook is away, or the API server does not trust it: the probe finds out, and says so to everybody who asks.
+//! The self-probe detects and reports a webhook that is unavailable or that the API server does not trust.
 
 use anyhow::{Context as _, ensure};
 use belay_e2e::world::{Belay, Namespace, merge};
@@ -15,7 +15,7 @@ use crate::support::SOON;
 /// Selects the Pod of `helm test`.
 const TEST_POD: &str = "app.kubernetes.io/component=probe";
 
-/// Waits until the leading controller says that the webhook is reached, or that it is not.
+/// Waits until the leader's `belay_probe_reached` metric has the expected value.
 async fn reached(ns: &Namespace, belay: &Belay, expected: f64) -> anyhow::Result<()> {
     ns.eventually(&format!("belay_probe_reached is {expected}"), PATIENCE, async || {
         let text = belay.metrics(&belay.leader().await?).await?;
@@ -26,7 +26,7 @@ async fn reached(ns: &Namespace, belay: &Belay, expected: f64) -> anyhow::Result
     .await
 }
 
-/// Waits until an Event with this reason is told of the leading controller's own pod, and answers what it says.
+/// Waits for an Event with this reason on the leader's pod, and returns its note.
 async fn told(ns: &Namespace, belay: &Belay, reason: &str) -> anyhow::Result<String> {
     ns.eventually(&format!("an Event {reason}"), PATIENCE, async || {
         let leader = belay.leader().await?;
@@ -39,7 +39,7 @@ async fn told(ns: &Namespace, belay: &Belay, reason: &str) -> anyhow::Result<Str
     .await
 }
 
-/// What `belay probe` says and ends with.
+/// Runs `belay probe`, and returns its exit code and JSON output.
 async fn by_hand(belay: &Belay, attempts: &str) -> anyhow::Result<(Option<i32>, Value)> {
     let exit = belay.run(["probe", "--attempts", attempts, "-o", "json"]).await?.output().await?;
     let found = serde_json::from_str(&exit.stdout()).with_context(|| format!("{exit}"))?;
@@ -62,7 +62,7 @@ fn an_outage_of_the_webhook_is_told_and_so_is_its_end() {
         ensure!(!answered.is_empty() && answered.keys().all(|name| replicas.contains(name)), "{found}");
         let exit = belay.helm_test().await?;
         ensure!(exit.success(), "{exit}");
-        ensure!(test_pod(ns).await?.is_none(), "what has succeeded goes");
+        ensure!(test_pod(ns).await?.is_none(), "the successful test pod was not deleted");
 
         let outage = Box::pin(async {
             scale(ns, belay, "webhook", 0).await?;
@@ -73,7 +73,7 @@ fn an_outage_of_the_webhook_is_told_and_so_is_its_end() {
             ensure!(code == Some(3) && found["reason"] == "Silent", "{code:?}: {found}");
             let exit = belay.helm_test().await?;
             ensure!(!exit.success() && exit.text().contains("belay-probe-"), "{exit}");
-            ensure!(test_pod(ns).await?.is_some(), "what has failed stays for its log");
+            ensure!(test_pod(ns).await?.is_some(), "the failed test pod was not kept");
             let log = ns.cluster().kubectl(["--namespace", SYSTEM, "logs", "--selector", TEST_POD]).ok().await?;
             ensure!(log.contains("no webhook replica answered the API server"), "{log}");
             Ok(())
@@ -88,7 +88,7 @@ fn an_outage_of_the_webhook_is_told_and_so_is_its_end() {
         }
         let exit = belay.helm_test().await?;
         ensure!(exit.success(), "{exit}");
-        ensure!(test_pod(ns).await?.is_none(), "the one that failed is gone as well");
+        ensure!(test_pod(ns).await?.is_none(), "the failed test pod was not deleted");
         Ok(())
     });
 }
@@ -99,7 +99,7 @@ fn an_entry_that_trusts_somebody_else_is_told_by_what_is_wrong_with_it() {
 
     fault("probe-trust", async |ns: &Namespace, belay: &Belay| {
         let body = async {
-            // Else they repair it at once.
+            // Otherwise the controller repairs the bundle immediately.
             scale(ns, belay, "controller", 0).await?;
             let others = ns.get("configmap", "kube-root-ca.crt").await?["data"]["ca.crt"].clone();
             let others = ByteString(others.as_str().context("the cluster has a CA")?.as_bytes().to_vec());
@@ -115,7 +115,7 @@ fn an_entry_that_trusts_somebody_else_is_told_by_what_is_wrong_with_it() {
             let (code, found) = by_hand(belay, "1").await?;
             ensure!(code == Some(3) && found["reason"] == "OtherAuthority", "{code:?}: {found}");
             spoil(&["canary.hold.belay.dev"]).await?;
-            ns.eventually("the API server trusts nobody", SOON, async || {
+            ns.eventually("the API server trusts no replica", SOON, async || {
                 let (code, found) = by_hand(belay, "1").await?;
                 ensure!(code == Some(3) && found["reason"] == "Silent", "{code:?}: {found}");
                 Ok(())
@@ -148,10 +148,10 @@ fn only_a_dry_run_that_says_so_in_belays_own_namespace_is_a_probe() {
         for (what, is_asked) in [
             ("a real eviction", ask(SYSTEM, "", marked(), json!({})).await?),
             ("a dry run by its body alone", ask(SYSTEM, "", marked(), in_body).await?),
-            ("a dry run of somebody else's", ask(SYSTEM, "?dryRun=All", json!({}), json!({})).await?),
+            ("a dry run without the annotation", ask(SYSTEM, "?dryRun=All", json!({}), json!({})).await?),
             ("a dry run in another namespace", ask(ns.name(), "?dryRun=All", marked(), json!({})).await?),
         ] {
-            ensure!(!is_asked, "{what} came to the canary");
+            ensure!(!is_asked, "{what} reached the canary");
         }
         let asked = ns.cluster().writes_by("system:serviceaccount:belay-system:belay-controller")?;
         let asked: Vec<_> = asked.into_iter().filter(|write| write.resource == "pods/eviction").collect();

@@ -8,8 +8,8 @@ use belay_e2e::world::{Belay, Namespace};
 use crate::faults::stage::{PATIENCE, Right, Scene, fault, finally, metric_sum};
 use crate::support::{SOON, holds, restarts};
 
-/// Each replica holds an unrecorded victim for half a minute, and kubectl asks every five seconds, at 0 s for the
-/// first time: seven times, and an eighth where its last question was early by a moment.
+/// Each replica holds an unrecorded pod for 30 s, and kubectl retries every 5 s from 0 s. That is seven denials, or
+/// eight if the last request arrives slightly early.
 const MOST_HOLDS: f64 = 8.0;
 
 #[test]
@@ -23,31 +23,32 @@ fn an_eviction_that_cannot_be_recorded_is_held_for_half_a_minute_and_passes_with
             drain.line(&format!("belay: holding {}", scene.victim.name), SOON).await?;
             let exit = drain.exit(PATIENCE).await?;
             ensure!(exit.success(), "{exit}");
-            ensure!(exit.text().contains("belay: the hold could not be recorded, eviction let through"), "{exit}");
+            let warning = "belay: the hold could not be recorded as an EvictionHold; the eviction is allowed";
+            ensure!(exit.text().contains(warning), "{exit}");
             Ok(())
         };
         finally(body, right.give_back()).await?;
 
-        ensure!(holds(ns).await?.is_empty(), "it was recorded all the same");
-        ensure!(restarts(ns, "web").await? == 0, "a hold that nobody recorded restarted the Deployment");
+        ensure!(holds(ns).await?.is_empty(), "the hold was recorded");
+        ensure!(restarts(ns, "web").await? == 0, "an unrecorded hold restarted the Deployment");
         let (mut refused, mut let_go) = (0.0, 0.0);
         for replica in belay.webhook_pods().await? {
             refused += metric_sum(belay, &replica, "belay_hold_records_total", "result=\"Forbidden\"").await?;
             let_go += metric_sum(belay, &replica, "belay_eviction_reviews_total", "reason=\"NotRecorded\"").await?;
         }
-        ensure!(refused > 0.0 && let_go > 0.0, "{refused} refused records, {let_go} releases for want of one");
+        ensure!(refused > 0.0 && let_go > 0.0, "{refused} rejected writes, {let_go} NotRecorded releases");
         for (now, before) in held(belay).await?.into_iter().zip(before) {
             ensure!(now - before <= MOST_HOLDS, "a replica held it {} times", now - before);
         }
         let logs = belay.logs();
         let told = logs.lines().filter(|line| line.contains("hold not recorded") && line.contains(&scene.victim.name));
-        let telling: Vec<_> = told.filter(|line| line.contains("missing right to write EvictionHold")).collect();
-        ensure!(!telling.is_empty(), "the log does not name the missing right:\n{logs}");
+        let telling: Vec<_> = told.filter(|line| line.contains("missing permission for EvictionHold")).collect();
+        ensure!(!telling.is_empty(), "the log does not name the missing permission:\n{logs}");
         Ok(())
     });
 }
 
-/// How often each replica has held an eviction.
+/// Returns how many evictions each replica has denied.
 async fn held(belay: &Belay) -> anyhow::Result<Vec<f64>> {
     let mut all = Vec::new();
     for pod in belay.webhook_pods().await? {

@@ -1,4 +1,4 @@
-//! The stage of the fault tests: one cluster, one Belay, one test at a time, and the tools that break things.
+//! Shared setup and fault injection. The tests run one at a time, with one cluster and one Helm release.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -12,23 +12,23 @@ use serde_json::{Value, json};
 use crate::busy_support;
 use crate::support::{SOON, hold_in_phase, hold_of, policy, protected, restarts};
 
-/// Where Belay runs.
+/// Belay's namespace.
 pub(crate) const SYSTEM: &str = "belay-system";
 
-/// The user that the controllers are at the API server.
+/// The controller's Kubernetes user name.
 pub(crate) const CONTROLLER: &str = "system:serviceaccount:belay-system:belay-controller";
 
-/// For what waits for a lead to pass on, or for half a minute by the clock of Belay, on a machine that is busy.
+/// Timeout for a leader change, or for one of Belay's 30 s timers, on a loaded machine.
 pub(crate) const PATIENCE: Duration = Duration::from_mins(2);
 
-/// Seconds that pods serve on after they were asked to go, while endpoints catch up on a machine that is busy.
+/// Seconds that a terminating pod keeps serving, so that endpoints can update on a loaded machine.
 const PRE_STOP: i64 = 4;
 
-/// One test at a time, and the Belay that they share once it is installed.
+/// Serializes the tests, and holds the shared Belay installation.
 static STAGE: Mutex<Option<Belay>> = Mutex::new(None);
 
-/// Leads pass on sooner than by default, and the probe is made more often, since many tests wait for it. The proportions
-/// of the lead are the default's.
+/// Returns chart values with faster leader election and probes, because many tests wait for them. The leader
+/// election durations keep their default ratios.
 fn values() -> anyhow::Result<Value> {
     let election = json!({ "leaseDuration": "6s", "renewDeadline": "4s", "retryPeriod": "1s" });
     let mut values = busy_support::values()?;
@@ -36,9 +36,9 @@ fn values() -> anyhow::Result<Value> {
     Ok(values)
 }
 
-/// Runs a test alone, in a namespace of its own, with a Belay that is whole.
+/// Runs a test exclusively, in a new namespace, with Belay fully available.
 pub(crate) fn fault(name: &str, body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>) {
-    // A test that failed has poisoned the lock, and has put right what it broke all the same.
+    // A failed test poisons the lock, but has still undone its faults.
     let mut installed = STAGE.lock().unwrap_or_else(PoisonError::into_inner);
     let cluster = Cluster::shared("faults");
     test_on(&cluster, name, async |ns: &Namespace| {
@@ -54,7 +54,7 @@ pub(crate) fn fault(name: &str, body: impl AsyncFnOnce(&Namespace, &Belay) -> an
     });
 }
 
-/// Does `body`, then `undo` whatever came of it, so that the next test finds a whole Belay. The first error counts.
+/// Runs `body` and then always `undo`, so that the next test finds Belay working. Returns the first error.
 pub(crate) async fn finally<T>(
     body: impl Future<Output = anyhow::Result<T>>,
     undo: impl Future<Output = anyhow::Result<()>>,
@@ -64,12 +64,12 @@ pub(crate) async fn finally<T>(
     outcome.and_then(|value| undone.map(|()| value))
 }
 
-/// Scales one of Belay's Deployments, and waits until it has just these pods.
+/// Scales one of Belay's Deployments, and waits until it has exactly that many pods.
 pub(crate) async fn scale(ns: &Namespace, belay: &Belay, component: &str, replicas: usize) -> anyhow::Result<()> {
     belay.scale(ns, component, replicas, PATIENCE).await
 }
 
-/// Has no controller run although the Deployment asks for some, as where no node takes them; or lets them run again.
+/// Makes the controller pods unschedulable without changing the replica count, or reverts that.
 pub(crate) async fn strand_controllers(ns: &Namespace, belay: &Belay, stranded: bool) -> anyhow::Result<()> {
     let (unavailable, nowhere) = if stranded { (2, json!("true")) } else { (0, Value::Null) };
     let patch = json!({"spec": {"strategy": {"rollingUpdate": {"maxUnavailable": unavailable}},
@@ -87,7 +87,7 @@ pub(crate) async fn strand_controllers(ns: &Namespace, belay: &Belay, stranded: 
     .await
 }
 
-/// A right that was taken from a component's ClusterRole.
+/// A permission that was removed from a component's ClusterRole.
 pub(crate) struct Right<'a> {
     ns: &'a Namespace,
     component: &'a str,
@@ -97,8 +97,8 @@ pub(crate) struct Right<'a> {
 }
 
 impl<'a> Right<'a> {
-    /// Takes the right to `verb` a `resource` (such as `deployments.apps` or `evictionholds.belay.dev/status`) from a
-    /// component.
+    /// Revokes a component's permission to `verb` a `resource`, such as `deployments.apps` or
+    /// `evictionholds.belay.dev/status`.
     pub(crate) async fn take(
         ns: &'a Namespace,
         component: &'a str,
@@ -123,12 +123,12 @@ impl<'a> Right<'a> {
         Ok(right)
     }
 
-    /// Gives it back.
+    /// Grants the permission again.
     pub(crate) async fn give_back(&self) -> anyhow::Result<()> {
         self.write(&self.rules, "yes").await
     }
 
-    /// Writes the rules, and waits until the API server goes by them.
+    /// Writes the rules, and waits until the API server enforces them.
     async fn write(&self, rules: &Value, expected: &str) -> anyhow::Result<()> {
         let role = format!("belay-{}", self.component);
         let patch = json!({ "rules": rules }).to_string();
@@ -138,7 +138,7 @@ impl<'a> Right<'a> {
         let user = format!("--as=system:serviceaccount:{SYSTEM}:{role}");
         self.ns
             .eventually(&format!("may {role} {verb} {}: {expected}", self.resource), SOON, async || {
-                // Exits with 1 where the answer is no.
+                // Exits with code 1 if the answer is no.
                 let answer = self.ns.kubectl(["auth", "can-i", verb, resource, &subresource, &user]).output().await?;
                 ensure!(answer.stdout().trim() == expected, "{answer}");
                 Ok(())
@@ -147,7 +147,7 @@ impl<'a> Right<'a> {
     }
 }
 
-/// A resource with its group, and its subresource, empty where there is none.
+/// Splits off the subresource, which is empty if there is none.
 fn parts(resource: &str) -> (&str, &str) {
     resource.split_once('/').unwrap_or((resource, ""))
 }
@@ -160,8 +160,8 @@ pub(crate) struct Scene {
 }
 
 impl Scene {
-    /// A protected single pod, whose replacement takes this long to serve. It serves on while it terminates, for as
-    /// long as endpoints may take to tell.
+    /// Creates a protected single-replica workload whose pods become ready after `ready_after`. A terminating pod
+    /// keeps serving until the endpoints have been updated.
     pub(crate) async fn set(ns: &Namespace, ready_after: Duration, policy_spec: &str) -> anyhow::Result<Self> {
         ns.nodes(2).await?;
         let web = ns.web("web").ready_after(ready_after).pre_stop(PRE_STOP).create().await?;
@@ -174,18 +174,18 @@ impl Scene {
         Ok(Self { web, victim, load })
     }
 
-    /// `kubectl drain` of the victim's node.
+    /// Starts `kubectl drain` on the protected pod's node.
     pub(crate) async fn drain(&self, ns: &Namespace) -> anyhow::Result<Running> {
         ns.drain(&self.victim.node, &["--timeout=240s"]).await
     }
 
-    /// Waits until the hold of the victim is in the API.
+    /// Waits until the pod's EvictionHold exists.
     pub(crate) async fn recorded(&self, ns: &Namespace) -> anyhow::Result<Value> {
         let what = format!("the hold of {} is recorded", self.victim.name);
         ns.eventually(&what, SOON, async || hold_of(ns, &self.victim).await).await
     }
 
-    /// Waits until the restart for the victim was written.
+    /// Waits until Belay has restarted the Deployment.
     pub(crate) async fn restarted(&self, ns: &Namespace) -> anyhow::Result<()> {
         ns.eventually("the Deployment is restarted", PATIENCE, async || {
             let count = restarts(ns, "web").await?;
@@ -195,7 +195,7 @@ impl Scene {
         .await
     }
 
-    /// The drain has ended: its victim was handed over by one restart, and no request failed.
+    /// Checks that the pod was handed over with one restart, and that no request failed.
     pub(crate) async fn handed_over(self, ns: &Namespace) -> anyhow::Result<()> {
         let hold = hold_in_phase(ns, &self.victim, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
@@ -206,13 +206,13 @@ impl Scene {
         Ok(())
     }
 
-    /// How many templates the Deployment has had.
+    /// Returns the Deployment's revision.
     pub(crate) async fn revision(&self) -> anyhow::Result<usize> {
         let annotations = self.web.deployment().await?.metadata.annotations.unwrap_or_default();
         Ok(annotations.get("deployment.kubernetes.io/revision").map_or("0", String::as_str).parse()?)
     }
 
-    /// By Belay's own records, by the Deployment's history, and by what the API server was asked.
+    /// Checks for exactly one restart in Belay's records, the Deployment's revision and the audit log.
     async fn restarted_once(&self, ns: &Namespace) -> anyhow::Result<()> {
         let recorded = restarts(ns, "web").await?;
         let revision = self.revision().await?;
@@ -229,15 +229,15 @@ impl Scene {
     }
 }
 
-/// The value of a metric of one of Belay's pods; 0 where it was never counted. `series` is its name with its labels,
-/// as it is written.
+/// Returns the value of a metric of one Belay pod, or 0 if it is absent. `series` is the name with its labels, as in
+/// the exposition format.
 pub(crate) async fn metric(belay: &Belay, pod: &PodInfo, series: &str) -> anyhow::Result<f64> {
     let text = belay.metrics(pod).await?;
     let value = text.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
     value.map_or(Ok(0.0), |value| value.parse().with_context(|| format!("{series} is {value:?}")))
 }
 
-/// The sum of all series of a metric of a pod whose labels contain this.
+/// Sums the series of a pod's metric whose labels contain `labels`.
 pub(crate) async fn metric_sum(belay: &Belay, pod: &PodInfo, name: &str, labels: &str) -> anyhow::Result<f64> {
     let text = belay.metrics(pod).await?;
     let series = text.lines().filter(|line| line.starts_with(name) && line.contains(labels));

@@ -1,4 +1,4 @@
-//! What holds a pod where the replica that is asked does not answer: a standby entry, or a budget beside `OnDoom`.
+//! If a webhook replica does not respond, a standby entry or a PodDisruptionBudget with `OnDoom` holds the pod.
 
 use std::time::Duration;
 
@@ -13,15 +13,15 @@ fn an_eviction_is_held_whichever_replica_does_not_answer_while_it_is_still_an_en
     fault("standby", async |ns: &Namespace, belay: &Belay| {
         let scene = Scene::set(ns, Duration::from_secs(1), "").await?;
         ns.quota(1).await?;
-        // The API server keeps using the connection that it used last, so one of the two requests below meets silence.
-        let mut refusals = vec![evict(ns, &scene.victim.name).await?.context("an eviction passed")?];
+        // The API server reuses its last connection, so one of the two requests below reaches the paused replica.
+        let mut refusals = vec![evict(ns, &scene.victim.name).await?.context("an eviction was allowed")?];
         for replica in belay.webhook_pods().await? {
             belay.whole(PATIENCE).await?;
             belay.in_endpoints(SOON).await?;
             let _silent = Paused::stop(&replica)?;
-            refusals.push(evict(ns, &scene.victim.name).await?.context("an eviction passed")?);
+            refusals.push(evict(ns, &scene.victim.name).await?.context("an eviction was allowed")?);
         }
-        ensure!(refusals.iter().any(|refusal| refusal.contains(".eviction.hold")), "none met it: {refusals:#?}");
+        ensure!(refusals.iter().any(|refusal| refusal.contains(".eviction.hold")), "no standby used: {refusals:#?}");
         ns.thaw().await?;
         scene.handed_over(ns).await
     });

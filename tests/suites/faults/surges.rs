@@ -1,5 +1,5 @@
-//! The leading controller dies in each phase of a surge: the next one goes on from what stands in the cluster, no pod is
-//! missing at any moment, and the number of replicas is put back once.
+//! Kills the leader in each phase of a surge. The next leader resumes from the cluster's state, availability never
+//! drops, and the replica count is restored once.
 
 use std::time::Duration;
 
@@ -12,19 +12,19 @@ use crate::handover::scene::{Scene, spread, web};
 use crate::handover::surge::{up_and_back, written_by_belay};
 use crate::support::{hold_in_phase, hold_of};
 
-/// How long a stand-in takes: long enough for a death in the meantime.
+/// A surge pod startup time that is long enough to kill the leader in the meantime.
 const SLOW: Duration = Duration::from_secs(6);
 
-/// How long it takes where a right is to be taken in the meantime: four calls of kubectl, on a machine that is busy.
+/// A startup time that is long enough to revoke a permission, which takes four kubectl calls on a loaded machine.
 const SLOWER: Duration = Duration::from_secs(13);
 
-/// The right without which no number is raised, nor put back.
+/// The permission to raise and restore the replica count.
 const NUMBERS: (&str, &str) = ("patch", "deployments.apps");
 
-/// The right without which nothing is said of a hold, and so nothing is released.
+/// The permission to update a hold's status, which is required to release it.
 const HOLDS: (&str, &str) = ("patch", "evictionholds.belay.dev/status");
 
-/// One of three pods is about to go.
+/// A workload with three pods, one of which is about to be evicted.
 struct Surge<'a> {
     ns: &'a Namespace,
     scene: Scene<'a>,
@@ -44,10 +44,10 @@ impl<'a> Surge<'a> {
         self.ns.drain(&self.victim.node, &["--timeout=240s"]).await
     }
 
-    /// Waits until the stand-in is there; whether it is ready is said.
+    /// Waits until the surge pod exists and its readiness equals `ready`.
     async fn stand_in(&self, ready: bool) -> anyhow::Result<PodInfo> {
         self.ns
-            .eventually(&format!("a stand-in that is ready: {ready}"), PATIENCE, async || {
+            .eventually(&format!("a surge pod with ready: {ready}"), PATIENCE, async || {
                 let pods = self.scene.web.pods().await?;
                 let new = pods.into_iter().find(|pod| self.scene.pods.iter().all(|known| known.uid != pod.uid));
                 let new = new.context("there is none")?;
@@ -57,25 +57,25 @@ impl<'a> Surge<'a> {
             .await
     }
 
-    /// How often a controller was refused to write the Deployment.
+    /// Returns how many of the controller's Deployment writes were forbidden.
     fn refused(&self) -> anyhow::Result<usize> {
         let writes = self.ns.cluster().writes_by(CONTROLLER)?;
         let refused = writes.iter().filter(|write| write.namespace == self.ns.name() && write.code == 403);
         Ok(refused.filter(|write| write.resource == "deployments").count())
     }
 
-    /// Waits until a controller is refused once more to write the Deployment.
+    /// Waits until another of the controller's Deployment writes is forbidden.
     async fn refused_again(&self) -> anyhow::Result<()> {
         let before = self.refused()?;
         self.ns
-            .eventually("a write of the number is refused", PATIENCE, async || {
-                ensure!(self.refused()? > before, "nobody tries");
+            .eventually("a replica count update is forbidden", PATIENCE, async || {
+                ensure!(self.refused()? > before, "no new attempt");
                 Ok(())
             })
             .await
     }
 
-    /// The drain ends, the victim went and nobody else, and nothing was missing.
+    /// Checks that the drain completes, only the held pod was removed, and availability never dropped.
     async fn ends_well(self, drain: Running) -> anyhow::Result<()> {
         let exit = drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
@@ -128,8 +128,8 @@ fn a_leader_killed_when_the_stand_in_is_available_lets_the_victim_go_when_it_is_
         let surge = Surge::set(ns, SLOWER).await?;
         let drain = surge.drain().await?;
         surge.scene.surged().await?;
-        // The leader sees that the victim may go and gets no further: the only way to stop it at this very point from
-        // outside.
+        // The leader sees that the pod can be released but cannot write. This is the only external way to stop it at
+        // this point.
         let right = Right::take(ns, "controller", NUMBERS.0, NUMBERS.1).await?;
         let body = async {
             surge.stand_in(true).await?;
@@ -150,7 +150,7 @@ fn a_leader_killed_with_the_scale_back_written_and_the_hold_still_open_ends_both
         surge.scene.surged().await?;
         let right = Right::take(ns, "controller", HOLDS.0, HOLDS.1).await?;
         let body = async {
-            ns.eventually("the number is lower again, and the victim let go with it", PATIENCE, async || {
+            ns.eventually("the replica count is restored", PATIENCE, async || {
                 let written = written_by_belay(ns, "deployments", "replicas")?;
                 ensure!(written == up_and_back(3), "{written:?}");
                 Ok(())

@@ -1,7 +1,7 @@
-//! Webhook replicas die or are absent.
+//! Webhook replicas are killed or absent.
 //!
-//! The first entry gets no answer from a replica between its death and its leaving the Service; the standby entries are
-//! for that moment. Here it is seen to end when the endpoint leaves, and not to come again when the replica is back.
+//! A killed replica does not respond until its endpoint is removed from the Service. The standby entries cover that
+//! window. These tests check that the window ends when the endpoint is removed, and does not reopen on restart.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +26,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::faults::stage::{PATIENCE, SYSTEM, Scene, fault, finally, metric_sum, scale};
 use crate::support::{SOON, holds, restarts};
 
-/// The API server's count of evictions that it let pass because it got no answer.
+/// The API server's metric for evictions that it allowed because the webhook did not respond.
 const FAILED_OPEN: &str = "apiserver_admission_webhook_fail_open_count{name=\"eviction.hold.belay.dev\"";
 
 #[test]
@@ -44,7 +44,7 @@ fn a_drain_is_held_while_the_replica_that_answered_it_is_killed_twice() {
                     risen.map(|((replica, _), _)| replica).context("none has held it yet")
                 })
                 .await?;
-            // Right after its answer: kubectl asks again five seconds later, when the endpoint has long left.
+            // Kill the replica just after it responds. kubectl retries 5 s later, long after the endpoint is removed.
             kill_and_await(ns, belay, &replica).await?;
             before = held_by(belay).await?;
         }
@@ -58,13 +58,13 @@ fn a_drain_is_held_while_the_replica_that_answered_it_is_killed_twice() {
 
 #[test]
 fn evictions_go_unanswered_only_until_the_endpoint_of_a_killed_replica_has_left() {
-    /// Evictions asked for at once, so that the API server keeps connections to both replicas.
+    /// Concurrent clients, so that the API server keeps connections to both replicas.
     const AT_ONCE: usize = 4;
-    /// So many more once the replica is back, for which the API server has to make new connections.
+    /// Additional clients after the replica restarts, which force the API server to open new connections.
     const MORE_AT_ONCE: usize = 8;
-    /// How far apart each of them asks.
+    /// The interval between each client's requests.
     const EVERY: Duration = Duration::from_millis(20);
-    /// The proxy hears of a change of endpoints when this test does, give or take what a busy machine needs.
+    /// The tolerance between when this test and the proxy observe an endpoint change, on a loaded machine.
     const HEARSAY: Duration = Duration::from_secs(1);
 
     fault("endpoint-leaves", async |ns: &Namespace, belay: &Belay| {
@@ -127,14 +127,14 @@ fn without_any_webhook_replica_a_drain_goes_through_and_hears_nothing_of_belay()
             ensure!(!exit.text().to_lowercase().contains("belay"), "{exit}");
             ensure!(exit.text().contains(&format!("pod/{} evicted", scene.victim.name)), "{exit}");
             scene.web.available(SOON).await?;
-            ensure!(holds(ns).await?.is_empty() && restarts(ns, "web").await? == 0, "somebody held or restarted it");
+            ensure!(holds(ns).await?.is_empty() && restarts(ns, "web").await? == 0, "the pod was held or restarted");
             Ok(())
         };
         finally(body, scale(ns, belay, "webhook", 2)).await
     });
 }
 
-/// Kills a replica's program, and waits until the next one serves in its place.
+/// Kills a replica's process, and waits until the restarted container is ready.
 pub(crate) async fn kill_and_await(ns: &Namespace, belay: &Belay, replica: &PodInfo) -> anyhow::Result<()> {
     let starts = async || {
         let pods = belay.webhook_pods().await?;
@@ -151,7 +151,7 @@ pub(crate) async fn kill_and_await(ns: &Namespace, belay: &Belay, replica: &PodI
     .await
 }
 
-/// How many evictions each replica has held since its program started, in the order of their names.
+/// Returns how many evictions each replica has denied since it started, sorted by pod name.
 async fn held_by(belay: &Belay) -> anyhow::Result<Vec<(PodInfo, f64)>> {
     let mut all = Vec::new();
     for pod in belay.webhook_pods().await? {
@@ -161,7 +161,7 @@ async fn held_by(belay: &Belay) -> anyhow::Result<Vec<(PodInfo, f64)>> {
     Ok(all)
 }
 
-/// How many evictions the API server let pass because it got no answer, since it started.
+/// Returns how many evictions the API server has allowed since it started because the webhook did not respond.
 pub(crate) async fn failed_open(ns: &Namespace) -> anyhow::Result<f64> {
     let text = ns.client().request_text(Request::get("/metrics").body(Vec::new())?).await?;
     let line = text.lines().find(|line| line.starts_with(FAILED_OPEN));
@@ -169,7 +169,7 @@ pub(crate) async fn failed_open(ns: &Namespace) -> anyhow::Result<f64> {
     line.rsplit(' ').next().unwrap_or_default().parse().with_context(|| format!("no metric: {line}"))
 }
 
-/// When the endpoint of a pod left its Service.
+/// A watch for the time at which a pod's endpoint is removed from its Service.
 struct Left {
     at: Arc<Mutex<Option<Instant>>>,
     _task: AbortOnDropHandle<()>,
@@ -203,13 +203,13 @@ impl Left {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Answer {
-    /// Belay says that a real eviction would be held.
+    /// Belay reports that a real eviction would be held.
     WouldHold,
-    /// Belay says that it does not know yet.
+    /// Belay reports that its cache has not synced.
     NotSynced,
-    /// Nobody says anything.
+    /// The eviction is allowed without either warning.
     Passed,
-    /// The API server refuses the request itself.
+    /// The API server rejects the request.
     Refused,
 }
 
@@ -219,7 +219,7 @@ struct Asked {
     answer: Answer,
 }
 
-/// Evictions as dry runs, for which Belay decides as for real ones and says in a warning what it decided.
+/// Sends dry-run evictions repeatedly. Belay evaluates them like real ones, and reports its decision in a warning.
 async fn ask_again_and_again(
     client: Client,
     namespace: String,
@@ -243,7 +243,7 @@ async fn ask_again_and_again(
                     response.headers().get_all("warning").iter().filter_map(|value| value.to_str().ok()).collect();
                 match warnings.concat() {
                     text if text.contains("would be held") => Answer::WouldHold,
-                    text if text.contains("not ready yet") => Answer::NotSynced,
+                    text if text.contains("cache has not synced yet") => Answer::NotSynced,
                     _ => Answer::Passed,
                 }
             }

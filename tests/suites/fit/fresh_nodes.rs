@@ -1,4 +1,4 @@
-//! DaemonSets hold two of a node's three GPUs, and one of them has no pod yet: three pending pods need three nodes.
+//! DaemonSets use two of a node's three GPUs, and one DaemonSet has no pod yet. Three pending pods need three nodes.
 
 use std::collections::BTreeMap;
 
@@ -11,16 +11,16 @@ use crate::fit::scene::{
     CPUS, GPU, GPUS, answer, belay, claim_template, documents, items, milli, node, prepare, settled, text, workload,
 };
 
-/// What a dump has to hold for the same answers.
+/// The kinds that a dump must contain to give the same results as the live cluster.
 const KINDS: &str = "nodes,pods,namespaces,daemonsets,limitranges,runtimeclasses,priorityclasses,resourceslices,\
     resourceclaims,resourceclaimtemplates,deviceclasses";
 
-/// What a pod takes of a node.
+/// The resources that a pod uses on a node.
 #[derive(Debug, PartialEq, Eq)]
 struct Taken {
     cpu: i64,
     memory: i64,
-    /// Claim, request, driver, and whether it is admin access. Which of like devices it is hangs on which pod came first.
+    /// Claim, request, driver and admin access. Omits the device name, which depends on the scheduling order.
     devices: Vec<(String, String, String, bool)>,
 }
 
@@ -28,7 +28,7 @@ fn device(claim: &Value, of: &Value) -> (String, String, String, bool) {
     (text(claim).into(), text(&of["request"]).into(), text(&of["driver"]).into(), of["adminAccess"] == true)
 }
 
-/// The pods of a template.
+/// Returns the pods of a node template.
 fn predicted(template: &Value) -> BTreeMap<String, Taken> {
     let pods = items(&template["pods"]).map(|pod| {
         let devices = items(&pod["devices"]).map(|one| device(&one["claim"], one)).collect();
@@ -38,7 +38,7 @@ fn predicted(template: &Value) -> BTreeMap<String, Taken> {
     pods.collect()
 }
 
-/// The DaemonSet pods that are on a node.
+/// Returns the DaemonSet pods on a node.
 async fn carried(ns: &Namespace, node: &str) -> anyhow::Result<BTreeMap<String, Taken>> {
     let (pods, claims) = (ns.list("pods").await?, ns.list("resourceclaims").await?);
     let mut carried = BTreeMap::new();
@@ -62,7 +62,7 @@ async fn carried(ns: &Namespace, node: &str) -> anyhow::Result<BTreeMap<String, 
     Ok(carried)
 }
 
-/// One node that is full, and three pods that wait.
+/// Creates one full node and three pending pods.
 async fn set(ns: &Namespace) -> anyhow::Result<()> {
     prepare(ns).await?;
     let large = "device.capacity['gpu.example.com'].memory.compareTo(quantity('40Gi')) >= 0";
@@ -74,7 +74,7 @@ async fn set(ns: &Namespace) -> anyhow::Result<()> {
         workload("monitor", None, "one", &small),
         workload("exporter", None, "all", &small),
         workload("elsewhere", None, "one", &json!({"nodeSelector": {"kubernetes.io/os": "windows"}})),
-        // The API server refuses its pods until the account is there.
+        // The API server rejects this DaemonSet's pods until the ServiceAccount exists.
         workload("late", None, "one", &json!({"serviceAccountName": "late", "runtimeClassName": "sandbox"})),
     ];
     ns.apply(&documents(&objects)).await?;
@@ -86,7 +86,7 @@ async fn set(ns: &Namespace) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What a command says of the cluster itself, after it has said the same of a snapshot and of what kubectl prints.
+/// Runs a command on the live cluster, a snapshot and a kubectl dump. Checks that the results match, and returns one.
 async fn same_from_all(ns: &Namespace, command: &str) -> anyhow::Result<Value> {
     let live = answer(ns, &[command], "").await?;
     ensure!(live["unread"] == json!([]) && live["unpredictable"] == json!([]), "{live:#}");
@@ -95,7 +95,7 @@ async fn same_from_all(ns: &Namespace, command: &str) -> anyhow::Result<Value> {
     for (from, input) in [("a snapshot", snapshot), ("a dump", dump)] {
         let mut same = answer(ns, &[command, "--from", "-"], &input).await?;
         if from == "a dump" {
-            // It does not tell which kinds have no objects.
+            // A dump does not show which kinds have no objects.
             same["unread"] = json!([]);
         }
         ensure!(same == live, "from {from}: {same:#}\nfrom the cluster: {live:#}");
@@ -127,7 +127,7 @@ fn the_nodes_that_come_carry_what_was_predicted_and_are_as_many_as_the_pods_need
             let (nodes, _) = settled(ns, "train", (2 + come, 3 - come)).await?;
             ensure!(nodes.get(&name) == Some(&1), "{nodes:?}");
             let carried = carried(ns, &name).await?;
-            ensure!(carried == expected, "{name} carries {carried:#?}\nand not {expected:#?}");
+            ensure!(carried == expected, "{name} has {carried:#?}\nexpected {expected:#?}");
             let left = CPUS * 1000 - carried.values().map(|taken| taken.cpu).sum::<i64>();
             ensure!(milli(&template["free"]["cpu"]) == left, "{left}m are left: {template:#}");
             let fit = answer(ns, &["fit"], "").await?;

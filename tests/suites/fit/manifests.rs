@@ -1,4 +1,4 @@
-//! A manifest is asked about and then applied; its pods that stay pending are explained, also to who may read little.
+//! Runs `belay fit` on a manifest, applies it, and explains its pending pods, also with limited permissions.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,10 @@ use crate::fit::scene::{
     SOON, answer, belay, claim_template, documents, items, node, prepare, settled, text, workload,
 };
 
-/// What a configuration cannot be without; Belay is not installed here.
+/// The minimal configuration. Belay is not installed in this cluster.
 const CONFIG: &str = "certs: {secretName: ca, dnsNames: [b]}\nwebhookConfigurations: {validating: b, mutating: b}\n";
 
-/// `belay explain pod`, with these further arguments: for programs and for people.
+/// Runs `belay explain pod` with additional arguments, and returns the JSON and text output.
 async fn explained(ns: &Namespace, pod: &str, more: &[&str]) -> anyhow::Result<(Value, String)> {
     let config = ns.cluster().control_plane().folder().join("config.yaml");
     std::fs::write(&config, CONFIG)?;
@@ -27,7 +27,7 @@ async fn a_pending_pod_is_explained_by_what_fit_says(ns: &Namespace, pod: &str) 
     let fit = answer(ns, &["fit", pod], "").await?;
     ensure!(json["fit"] == fit && fit["pods"][0]["pendingBecause"][0]["reason"] == "Resources", "{json:#}\n{fit:#}");
     ensure!(words.contains(&belay(ns, &["fit", pod], "").await?.stdout()), "{words}");
-    ensure!(words.contains("fits on a fresh node of gpu"), "{words}");
+    ensure!(words.contains("fits on a new node in pool gpu"), "{words}");
     Ok(())
 }
 
@@ -42,13 +42,13 @@ async fn who_may_read_less_is_told_what_is_missing(ns: &Namespace, pod: &str) ->
         ns.kubectl(command.split(' ')).ok().await?;
     }
     let (json, words) =
-        ns.eventually("dev to be let in", SOON, async || explained(ns, pod, &["--as=dev"]).await).await?;
+        ns.eventually("dev to be authorized", SOON, async || explained(ns, pod, &["--as=dev"]).await).await?;
     ensure!(json.get("fit").is_none() && items(&json["removers"]).count() > 0, "{json:#}");
     let why: Vec<_> = words.lines().filter(|line| line.starts_with("Not read: where the pod would fit")).collect();
     ensure!(matches!(*why, [line] if line.contains("nodes is forbidden")), "{words}");
 
     let fit =
-        ns.eventually("operator to be let in", SOON, async || answer(ns, &["fit", "--as=operator"], "").await).await?;
+        ns.eventually("operator to be authorized", SOON, async || answer(ns, &["fit", "--as=operator"], "").await).await?;
     let slices = items(&fit["unread"]).find(|unread| unread["kind"] == "ResourceSlice");
     ensure!(slices.is_some_and(|unread| text(&unread["message"]).contains("is forbidden")), "{fit:#}");
 
@@ -70,7 +70,7 @@ fn the_pods_of_a_manifest_run_where_fit_said_and_those_that_wait_are_explained()
     test_alone("manifest", async |ns: &Namespace| {
         prepare(ns).await?;
         let first = node(ns, 0).await?;
-        // Only with what admission adds do two of them fill a node that has three GPUs.
+        // Two pods fill a three-GPU node only with the requests and overhead that admission adds.
         let serve = workload("serve", Some(5), "one", &json!({"runtimeClassName": "sandbox"}));
         let manifest = documents(&[claim_template("one", &json!({})), serve]);
         let fit = answer(ns, &["fit", "-n", ns.name(), "-f", "-"], &manifest).await?;
@@ -91,7 +91,7 @@ fn the_pods_of_a_manifest_run_where_fit_said_and_those_that_wait_are_explained()
         let (nodes, _) = settled(ns, "serve", (5, 0)).await?;
         ensure!(nodes.values().eq(&[2, 2, 1]), "{nodes:?}");
         let (json, _) = explained(ns, &pod, &[]).await?;
-        ensure!(json.get("fit").is_none(), "of a pod that runs: {json:#}");
+        ensure!(json.get("fit").is_none(), "a running pod has a fit report: {json:#}");
         Ok(())
     });
 }

@@ -1,4 +1,4 @@
-//! The words of these tests: a node group with GPUs, whose driver is played, and the program at a keyboard.
+//! Helpers for the fit tests: a node group with a simulated GPU driver, and the CLI.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,24 +9,24 @@ use belay_e2e::tools::{Exit, Tool};
 use belay_e2e::world::{Namespace, merge};
 use serde_json::{Value, json};
 
-/// For controllers and the scheduler, on a machine that is busy.
+/// Timeout for controllers and the scheduler on a loaded machine.
 pub(crate) const SOON: Duration = Duration::from_mins(1);
 
 /// The node group, and the DeviceClass of its devices.
 pub(crate) const GPU: &str = "gpu";
 
-/// How many of them a node has.
+/// GPUs per node.
 pub(crate) const GPUS: usize = 3;
 
-/// How many CPUs.
+/// CPUs per node.
 pub(crate) const CPUS: i64 = 4;
 
 const DRIVER: &str = "gpu.example.com";
 
-/// Keeps all but DaemonSet pods off a new node until these have their devices, as a cluster's startup taints do.
+/// A startup taint that keeps other pods off a new node until the DaemonSet pods have their devices.
 const STARTING: &str = "test.belay.dev/starting";
 
-/// The class of the GPUs, and what admission adds to pods: a CPU and memory to each container, half a CPU to a sandbox.
+/// Creates the DeviceClass, a LimitRange with default CPU and memory, and a RuntimeClass with 500m CPU of overhead.
 pub(crate) async fn prepare(ns: &Namespace) -> anyhow::Result<()> {
     let objects = [
         json!({"apiVersion": "resource.k8s.io/v1", "kind": "DeviceClass", "metadata": {"name": GPU},
@@ -40,12 +40,12 @@ pub(crate) async fn prepare(ns: &Namespace) -> anyhow::Result<()> {
     ns.kubectl(["label", "namespace", ns.name(), "resource.kubernetes.io/admin-access=true"]).ok().await.map(drop)
 }
 
-/// As one text.
+/// Joins objects into one multi-document YAML string.
 pub(crate) fn documents(objects: &[Value]) -> String {
     objects.iter().map(Value::to_string).collect::<Vec<_>>().join("\n---\n")
 }
 
-/// A ResourceClaimTemplate for a GPU, with this merged into its request.
+/// Returns a ResourceClaimTemplate for one GPU, with `more` merged into its request.
 pub(crate) fn claim_template(name: &str, more: &Value) -> Value {
     let mut exactly = json!({"deviceClassName": GPU});
     merge(&mut exactly, more);
@@ -53,7 +53,8 @@ pub(crate) fn claim_template(name: &str, more: &Value) -> Value {
         "spec": {"spec": {"devices": {"requests": [{"name": "card", "exactly": exactly}]}}}})
 }
 
-/// A DaemonSet, or a Deployment of so many replicas, whose pods have a claim of this template and this merged into them.
+/// Returns a Deployment, or a DaemonSet if `replicas` is `None`. Its pods use the claim template `claim`, and `more`
+/// is merged into their spec.
 pub(crate) fn workload(name: &str, replicas: Option<usize>, claim: &str, more: &Value) -> Value {
     let keys = ["test.belay.dev/namespace"].into_iter().chain(replicas.is_none().then_some(STARTING));
     let mut pod = json!({
@@ -70,7 +71,7 @@ pub(crate) fn workload(name: &str, replicas: Option<usize>, claim: &str, more: &
     object
 }
 
-/// Brings a node of the group up, and lets others on it once so many DaemonSet pods are there.
+/// Adds a node to the group, and removes its startup taint when it has `daemons` DaemonSet pods.
 pub(crate) async fn node(ns: &Namespace, daemons: usize) -> anyhow::Result<String> {
     let taints = json!([
         {"key": "test.belay.dev/namespace", "value": ns.name(), "effect": "NoSchedule"},
@@ -97,14 +98,14 @@ pub(crate) async fn node(ns: &Namespace, daemons: usize) -> anyhow::Result<Strin
     Ok(name)
 }
 
-/// Waits until so many pods of a workload run and so many were refused by the scheduler; the answer is the nodes of the
-/// former with how many each has, and the names of the latter.
+/// Waits until a workload has the given numbers of running and unschedulable pods. Returns the running pod count per
+/// node, and the names of the unschedulable pods.
 pub(crate) async fn settled(
     ns: &Namespace,
     app: &str,
     (running, refused): (usize, usize),
 ) -> anyhow::Result<(BTreeMap<String, usize>, Vec<String>)> {
-    ns.eventually(&format!("{running} pods of {app} to run and {refused} to be refused"), SOON, async || {
+    ns.eventually(&format!("{running} pods of {app} to run and {refused} to be unschedulable"), SOON, async || {
         let (mut nodes, mut pending) = (BTreeMap::new(), Vec::new());
         for pod in ns.pods(&format!("app={app}")).await? {
             let mut conditions = pod.pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
@@ -120,22 +121,22 @@ pub(crate) async fn settled(
     .await
 }
 
-/// Until its claims are made, a pod is refused for that.
+/// Returns whether the pod's ResourceClaims exist. Until then, the pod is unschedulable for that reason.
 fn has_claims(pod: &k8s_openapi::api::core::v1::Pod) -> bool {
     pod.status.as_ref().is_some_and(|status| status.resource_claim_statuses.is_some())
 }
 
-/// The items of a list.
+/// Returns the items of a JSON array.
 pub(crate) fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-/// A text.
+/// Returns a JSON string, or an empty string for other values.
 pub(crate) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-/// Thousandths of an amount; 0 where there is none.
+/// Parses a quantity into thousandths. Returns 0 if it is absent.
 #[expect(clippy::expect_used, reason = "an amount that cannot be parsed fails the test")]
 pub(crate) fn milli(amount: &Value) -> i64 {
     const UNITS: [(&str, i64); 8] = [
@@ -154,14 +155,14 @@ pub(crate) fn milli(amount: &Value) -> i64 {
     number.parse::<i64>().expect("a whole number with a known unit") * factor
 }
 
-/// Runs the program as cluster administrator, with this on its standard input.
+/// Runs the CLI as cluster administrator, with `input` on standard input.
 pub(crate) async fn belay(ns: &Namespace, args: &[&str], input: &str) -> anyhow::Result<Exit> {
     let cluster = ns.cluster();
     let tool = Tool::new(cluster.control_plane().spawner().clone(), &cluster.command_line().await?, args);
     tool.env("KUBECONFIG", cluster.kubeconfig()).stdin(input).output().await
 }
 
-/// The same, and its answer as JSON.
+/// Like [`belay`], but returns the parsed JSON output.
 pub(crate) async fn answer(ns: &Namespace, args: &[&str], input: &str) -> anyhow::Result<Value> {
     let exit = belay(ns, &[args, &["-o", "json"]].concat(), input).await?;
     ensure!(exit.success(), "{exit}");
