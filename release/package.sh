@@ -139,7 +139,7 @@ chart() {
     done
     replace "$copy/Chart.yaml" '^      image: ' "&$registry/"
     for file in values.yaml files/defaults.json README.md; do
-        replace "$copy/$file" '\([ "]\)\(docs/operations\.md\)' "\\1$pages/\\2"
+        replace "$copy/$file" '\([ "]\)\(docs/operations/runbooks\.md\)' "\\1$pages/\\2"
     done
     replace "$copy/README.md" '](\.\./\.\./' "]($pages/"
     printf 'home: %s\nsources:\n  - %s\n' "$url" "$url" >>"$copy/Chart.yaml"
