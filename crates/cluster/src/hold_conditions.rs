@@ -1,6 +1,15 @@
 //! Stores parts of a hold's status as the conditions of its EvictionHold, and reads them back.
 //!
 //! A false condition is omitted, so that it needs no stored transition time.
+//!
+//! # Hold conditions
+//!
+//! - `Released`: The pod can be evicted. The condition's reason is the outcome. To wait for a release, run `kubectl
+//!   wait evictionhold/NAME --for=condition=Released`.
+//! - `WriteRejected`: The API server rejects the restart, the scale-up or the replacement pod. The message includes the
+//!   error. Check quotas, admission policies and Belay's permissions.
+//! - `NodeRemovalCanceled`: The node of a released pod is no longer being removed, so a later removal of the node can
+//!   start another handover.
 
 use belay_api::{EvictionHoldStatus, HoldPhase};
 use belay_decide::view::hold::HoldStatus;

@@ -1,5 +1,11 @@
 //! The deletion cost controller. It ranks the nodes when the cluster changes, and sets each pod's annotation to the
 //! value that `decide::cost` computes.
+//!
+//! # Events
+//!
+//! - `RankingFailed` (Warning, Rank, leader's pod): Belay cannot watch a kind that ranking needs, or lacks permission
+//!   to patch pods. The controller updates no deletion costs until you fix the cause in the message. It retries a
+//!   denied patch on one pod, at least once per minute.
 
 mod denials;
 mod events;

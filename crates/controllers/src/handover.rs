@@ -1,6 +1,14 @@
 //! The handover controller. It reconciles each workload with a handover in progress when the workload changes or its
 //! timer expires, and executes the actions from `decide::handover::reconcile`. If a decision needs pod fields that are
 //! not cached, it first reads the pods from the API server.
+//!
+//! # Events
+//!
+//! - `RestartRefused` (Warning, Restart, Deployment): The API server rejects the change to the pod template. Belay
+//!   retries every 15 seconds. Check the error in the message for a missing permission or an admission policy.
+//! - `SurgeRefused` (Warning, Surge, workload): The API server rejects the change to the replica count or the
+//!   autoscaler's minimum. Belay retries every 15 seconds. Check the error in the message for a missing permission or
+//!   an admission policy.
 
 #[cfg(test)]
 mod tests;

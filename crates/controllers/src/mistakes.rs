@@ -1,4 +1,10 @@
 //! Reports mistakes in the controller's configuration once, when this replica first becomes the leader.
+//!
+//! # Events
+//!
+//! - `ConfigurationMistake` (Warning, Check, leader's pod): The configuration has a mistake, such as a busy rule
+//!   expression that reads an unknown field. Belay uses the configuration unchanged. Correct it, and validate it with
+//!   `belay check-config`.
 
 use tokio_util::sync::CancellationToken;
 

@@ -1,6 +1,12 @@
 //! The policy controller. It updates each HandoverPolicy's status when it differs, so that
 //! `kubectl describe handoverpolicy` shows what the next drain will do. Annotations have no status, so problems with
 //! them are reported as Events.
+//!
+//! # Events
+//!
+//! - `HandoverAnnotationIgnored` (Warning, Protect, workload or StatefulSet): The annotation `belay.dev/handover` has
+//!   no effect, because its value is invalid or it is set on a StatefulSet. Use `Restart`, `Scale` or `Off`. Protect a
+//!   StatefulSet with a PodDisruptionBudget.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,5 +1,11 @@
 //! The self-probe controller. The leader periodically checks whether the API server can reach the webhook, exports the
 //! result as metrics, and publishes an Event when it changes. The probe is a dry run, so only Events are written.
+//!
+//! # Events
+//!
+//! - `WebhookNotReached` (Warning, Probe, leader's pod): Two consecutive self-probes found that the API server does not
+//!   reach the webhook. With `failurePolicy: Ignore`, no eviction is held. Run `belay probe` to see the reason.
+//! - `WebhookReached` (Normal, Probe, leader's pod): The API server reaches the webhook again. No action is needed.
 
 #[cfg(test)]
 mod tests;

@@ -2,6 +2,14 @@
 //!
 //! A response's reason is a metric label and an Event reason, so it must not change. The message is for the user of
 //! the eviction client: it reports what the hold is waiting for, and the deadline.
+//!
+//! # Held evictions
+//!
+//! - `HandoverBlocked`: The workload became unsupported after the hold started, so Belay cannot restart or scale it.
+//!   The message reports the cause and the fix.
+//! - `NotSeenYet`: The pod is protected or a busy rule selects it, but it started so recently that the webhook's cache
+//!   is out of date. Each replica holds the pod for at most 30 seconds, without an EvictionHold. Wait for the next
+//!   retry.
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -35,16 +43,22 @@ impl Answer {
     }
 }
 
+// Listed in docs/reference/reasons.md as: Allowed evictions
 /// The reason an eviction is allowed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Allowed {
-    /// The request is a dry run. Contains the response that a real request would get.
+    /// The request is a dry run, so Belay records and changes nothing. A warning reports if a real request would be
+    /// held, or would be allowed although the workload is opted in.
+    ///
+    /// Contains the response that a real request would get.
     DryRun(Box<Answer>),
-    /// The namespace is excluded: Belay's own, `kube-system`, or by configuration.
+    /// The pod is in `kube-system`, in Belay's namespace, or in one of `evictionHold.excludedNamespaces`.
     ExcludedNamespace,
-    /// The caches have not synced yet, so the webhook fails open.
+    /// The webhook replica's caches have not synced, so it fails open with a warning. Also used if Belay cannot watch
+    /// the objects that busy rules read, and no policy protects the pod. If this persists, check the replica's
+    /// `/readyz` endpoint and the metric `belay_watch_failing`.
     NotSynced,
-    /// The pod is not in the cache.
+    /// Belay does not know the pod. If the pod does not exist, the API server responds with 404.
     UnknownPod,
     /// The request's UID precondition refers to a different pod with the same name.
     UidMismatch,
@@ -52,36 +66,44 @@ pub enum Allowed {
     Terminating,
     /// The pod has succeeded or failed.
     Finished,
-    /// The pod has not started.
+    /// The pod has no node, or it has not started and no busy rule holds it.
     Pending,
-    /// The pod is not ready, so it serves no traffic.
+    /// The pod is not ready, so it serves no traffic. With the `Recreate` strategy, Belay still holds a running pod
+    /// that is not ready, unless its node is unreachable.
     NotReady,
-    /// The pod does not belong to a protected workload.
+    /// The pod does not belong to a workload that is opted in. If you expected protection, run `kubectl describe
+    /// handoverpolicy`. A warning reports an opt-in annotation that has no effect.
     NotProtected,
     /// The workload's opt-in annotation does not take effect. Contains the explanation.
     InvalidOptIn(String),
-    /// The configuration or the policy ignores this eviction client.
+    /// The eviction client is in `evictionHold.ignoreEvictors` or in the policy's `ignoreEvictors`. Also used if the
+    /// client only restarts pods, the pod is not busy, and `evictionHold.ignoreRestarters` is true.
     IgnoredEvictor,
     /// The workload's current state does not support a handover.
     Unsupported(Unsupported),
-    /// The controller is scaled to zero, so it cannot start a replacement pod.
+    /// The Deployment `belay-controller` is scaled to zero, so no handover can start. Belay returns a warning. Scale
+    /// the controller up.
     NoController,
-    /// The hold was already released.
+    /// The pod's hold was released earlier in this drain. If the handover failed, a warning reports why.
     Released,
     /// The hold was already released, without a replacement pod. Contains the explanation.
     ReleasedUnreplaced(String),
-    /// The deadline has passed.
+    /// The hold timed out before a replacement pod was available or the job finished. Belay returns a warning. The
+    /// EvictionHold's message shows what the hold was waiting for.
     DeadlinePassed,
-    /// The hold could not be recorded, so its deadline would not survive a webhook restart.
+    /// Belay could not write the EvictionHold for 30 seconds, so the deadline would not survive a webhook restart.
+    /// Belay returns a warning. Check the webhook's log for a missing permission or an API server error.
     NotRecorded,
-    /// The replacement pod is available.
+    /// Another pod of the newest revision is available on a node that is not being removed. Only for `handover:
+    /// Restart`. With `Scale`, the controller releases the pod and the reason is `Released`.
     ReplacementAvailable {
         /// The name of the replacement pod.
         replacement: String,
     },
-    /// The pod template was reverted twice, so there will be no replacement pod.
+    /// Another client reverted the pod template twice, so there will be no replacement pod. Belay returns a warning.
+    /// Check whether a GitOps tool removes the `belay.dev/restart` annotation.
     Reverted,
-    /// A busy rule selects the pod, and the pod is idle.
+    /// A busy rule selects the pod, the pod is idle or done, and no policy protects it.
     Idle,
 }
 

@@ -194,28 +194,31 @@ pub fn opted_in_stateful_set(name: &str, annotation: &str) -> Option<String> {
     })
 }
 
+// Listed in docs/reference/reasons.md as: Unsupported workloads
 /// The reason that a workload cannot currently be handed over in its mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unsupported {
-    /// A paused Deployment does not roll out.
+    /// The Deployment is paused, so it cannot roll out. Run `kubectl rollout resume`.
     Paused,
-    /// There is nothing to hand over.
+    /// The workload is scaled to zero, so there is nothing to hand over.
     ZeroReplicas,
-    /// A restart would also replace healthy pods.
+    /// The Deployment has several replicas, so `handover: Restart` would also replace healthy pods. Set `handover:
+    /// Scale`, or use a PodDisruptionBudget.
     MoreThanOneReplica(i32),
-    /// The rollout would delete the old pod before its replacement is available.
+    /// The rollout strategy would delete the only pod before its replacement is available. Set `maxUnavailable: 0` and
+    /// `maxSurge: 1`.
     LossyStrategy,
-    /// The Recreate strategy implies that two copies must never run, so no replica can be added (Scale).
+    /// `handover: Scale` would run a second copy, which the `Recreate` strategy rules out. Set `handover: Restart`.
     Recreate,
-    /// The autoscaler is at its maximum, which Belay does not exceed (Scale).
+    /// The autoscaler is at its maximum, so `handover: Scale` cannot add a surge pod. Raise the maximum.
     AutoscalerAtMaximum(i32),
-    /// The autoscaler is paused, so raising its minimum has no effect (Scale).
+    /// A KEDA annotation pauses the autoscaler, so raising its minimum has no effect. Remove the annotation.
     AutoscalerPaused,
-    /// Scale handovers are disabled in the configuration.
+    /// The Helm value `evictionHold.scale.enabled` is false. Enable it, or set `handover: Restart`.
     ScaleDisabled,
-    /// A pod template change would run all of the Rollout's steps (Restart).
+    /// A restart would run all steps of the Argo Rollout. Set `handover: Scale`.
     RolloutNeedsScale,
-    /// The Rollout can stay between two revisions indefinitely, and could add the replica to either one (Scale).
+    /// The Argo Rollout is between two revisions, and could add the surge pod to either one. Promote the Rollout.
     RolloutInProgress,
 }
 

@@ -2,6 +2,34 @@
 //!
 //! With these conditions, `kubectl describe handoverpolicy` shows before a drain whether the policy's workloads are
 //! protected, and if not, why.
+//!
+//! # Policy conditions
+//!
+//! - `TargetSupported`: The policy selects at least one workload, and all selected workloads can be handed over.
+//! - `ZeroDowntimeUpdateStrategy`: Rollouts of the selected workloads keep each pod until its replacement is available.
+//! - `Protected`: Belay holds evictions for all selected workloads. False if any one of them is not protected.
+//!
+//! # Reasons of true policy conditions
+//!
+//! - `Supported`: The reason of `TargetSupported`.
+//! - `SurgingStrategy`: The reason of `ZeroDowntimeUpdateStrategy`.
+//! - `Protected`: The reason of `Protected`. The message also reports a blocked handover, and pods that Karpenter
+//!   removes without an eviction.
+//!
+//! # Reasons of false policy conditions
+//!
+//! - `InvalidPolicy` (all conditions): The policy's selector is invalid. The message describes the error.
+//! - `TargetNotFound` (all conditions): No workload in the policy's namespace has that name or those labels.
+//! - `LossyStrategy` (`ZeroDowntimeUpdateStrategy`): A rollout can delete a pod before its replacement is available.
+//!   Set `maxUnavailable: 0` and `maxSurge: 1`.
+//! - `Recreate` (`ZeroDowntimeUpdateStrategy`): The strategy stops the old pod first, so each handover causes downtime.
+//! - `ReadWriteOnceVolume` (`ZeroDowntimeUpdateStrategy`): A replacement pod on another node would wait for the old
+//!   pod's volume. Use the `Recreate` strategy.
+//! - `OptedOut` (`Protected`): The workload has the annotation `belay.dev/handover: Off`.
+//! - `GovernedByAnotherPolicy` (`Protected`): Another HandoverPolicy takes precedence. The message includes its name.
+//! - `NamespaceExcluded` (`Protected`): Belay never holds evictions in this namespace.
+//! - `Released` (`Protected`): A handover failed, so the pod can be evicted for the rest of this drain. The message
+//!   reports why.
 
 use jiff::SignedDuration;
 

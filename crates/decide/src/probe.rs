@@ -63,27 +63,30 @@ pub struct Entries {
     pub canary: Option<EntryView>,
 }
 
+// Listed in docs/reference/reasons.md as: Probe failures
 /// Why evictions do not reach the webhook.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NotReachedReason {
     /// Belay's ValidatingWebhookConfiguration does not exist.
     NoConfiguration,
-    /// The configuration has no eviction entry.
+    /// The ValidatingWebhookConfiguration has no entry for evictions.
     NoEvictionEntry,
-    /// The configuration has no canary entry.
+    /// The ValidatingWebhookConfiguration has no canary entry, which receives the probe.
     NoCanaryEntry,
-    /// The eviction entry does not point to the eviction path on the canary's server.
+    /// The eviction entry points to a different Service or port than the canary entry, or to the wrong path.
     LeadsElsewhere {
         to: String,
         expected: String,
     },
-    /// The `caBundle` is empty, because the controller has not written the certificates yet.
+    /// The `caBundle` of the entries is still empty.
     NoAuthority,
-    /// The eviction entry and the canary have different CA bundles.
+    /// The eviction entry and the canary entry have different `caBundle` values.
     OtherAuthority,
-    /// The API server did not call the webhook or got no response, and failed open.
+    /// The API server did not call the webhook or got no response in time, and failed open. Check that a replica is
+    /// ready, that the network allows the connection, and that the API server trusts the certificate.
     Silent,
-    /// A replica received the probe, but allowed it without evaluating it.
+    /// A replica allowed the probe without evaluating it, for example after a timeout. The message quotes the replica's
+    /// warning.
     Unserved {
         /// The replica's warning.
         warning: String,
@@ -181,21 +184,24 @@ pub struct Reply {
     pub missing: String,
 }
 
+// Listed in docs/reference/reasons.md as: Probe results
 /// The result of a probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The API server reaches the webhook.
+    /// A webhook replica responded. `belay_probe_reached` is 1.
     Reached {
         /// The replica that responded.
         replica: String,
     },
-    /// The API server does not reach the webhook.
+    /// No replica responded, or evictions are not sent to the same place as the probe. `belay_probe_reached` is 0, and
+    /// the controller probes every 10 seconds.
     NotReached(NotReachedReason),
-    /// The API server rejected the request, because a permission is missing or something else denied the eviction.
+    /// The API server rejected the probe, because a permission is missing or another admission policy denied it.
+    /// `belay_probe_reached` is absent.
     Refused {
         message: String,
     },
-    /// The API server is unreachable, failing, or throttling requests.
+    /// The API server is unreachable, failing, or throttling requests. `belay_probe_reached` is absent.
     Unreachable {
         message: String,
     },

@@ -1,34 +1,18 @@
-//! What the operations page says of certificates against what there is: steps, modes, times.
+//! Checks the modes and durations on the certificates page.
 
-use std::iter::successors;
 use std::time::Duration;
 
-use jiff::{SignedDuration, Timestamp};
-use webhook_certs::plan::{BundleStatus, SETTLE, Step, WaitReason};
-use webhook_certs::{given, leaf};
+use belay_api::config::CertsMode;
+use belay_cluster::watch::mounted;
+use jiff::SignedDuration;
+use webhook_certs::{given, leaf, plan};
 
 use super::{assert_documented, read};
 
-const PAGE: &str = "docs/certificates.md";
-use belay_api::config::CertsMode;
-use belay_cluster::watch::mounted;
+const PAGE: &str = "docs/operations/certificates.md";
 
-/// All of them: each arm gives the next one.
-fn steps() -> Vec<Step> {
-    let all = successors(Some(Step::Create { keep: Vec::new() }), |last| match last {
-        Step::Create { .. } => Some(Step::Adopt { keep: Vec::new() }),
-        Step::Adopt { .. } => Some(Step::Publish),
-        Step::Publish => Some(Step::Record(BundleStatus::AllHold)),
-        Step::Record(_) => Some(Step::Activate),
-        Step::Activate => Some(Step::Retire),
-        Step::Retire => Some(Step::PatchBundles { ca_bundle: Vec::new(), targets: Vec::new() }),
-        Step::PatchBundles { .. } => Some(Step::Wait { until: Timestamp::MAX, reason: WaitReason::Renewal }),
-        Step::Wait { .. } => None,
-    });
-    all.filter(|step| !matches!(step, Step::Wait { .. })).collect()
-}
-
-fn mode(mode: CertsMode) -> &'static str {
+/// Returns the value of `certs.mode`. The match is exhaustive, so a new mode does not compile until it is added here.
+fn mode_name(mode: CertsMode) -> &'static str {
     match mode {
         CertsMode::Auto => "auto",
         CertsMode::CertManager => "certManager",
@@ -37,24 +21,20 @@ fn mode(mode: CertsMode) -> &'static str {
 }
 
 #[test]
-fn every_step_and_mode_is_explained() {
-    let page = read(super::OPERATIONS_PAGE);
-    let row = page.lines().find(|line| line.starts_with("| `belay_certificate_rotation_step`")).expect("a row");
-    let missing: Vec<_> = steps().iter().map(Step::name).filter(|step| !row.contains(&format!("`{step}`"))).collect();
-    assert!(missing.is_empty(), "the row of the steps lacks {missing:?}");
-    assert_documented(super::OPERATIONS_PAGE, steps().iter().map(Step::name));
-    assert_documented(PAGE, [CertsMode::Auto, CertsMode::CertManager, CertsMode::ExistingSecret].map(mode));
+fn modes_are_documented() {
+    assert_documented(PAGE, [CertsMode::Auto, CertsMode::CertManager, CertsMode::ExistingSecret].map(mode_name));
 }
 
 #[test]
-fn the_times_are_those_of_the_program() {
+fn durations_match_constants() {
     let page = read(PAGE).split_whitespace().collect::<Vec<_>>().join(" ");
-    for (said, holds) in [
-        ("files are read every 10 s", mounted::POLL == Duration::from_secs(10)),
-        ("not in `ca.crt` for ten minutes more", given::KEEP == SignedDuration::from_mins(10)),
-        ("has done so for two minutes", SETTLE == SignedDuration::from_mins(2)),
-        ("stays so for a week", leaf::LEAF_LIFETIME == SignedDuration::from_hours(7 * 24)),
+    for (phrase, matches_constant) in [
+        ("every 10 seconds", mounted::POLL == Duration::from_secs(10)),
+        ("for 10 more minutes", given::KEEP == SignedDuration::from_mins(10)),
+        ("for 2 minutes", plan::SETTLE == SignedDuration::from_mins(2)),
+        ("valid for 7 days", leaf::LEAF_LIFETIME == SignedDuration::from_hours(7 * 24)),
     ] {
-        assert!(holds && page.contains(said), "{PAGE}: {said}");
+        assert!(page.contains(phrase), "{PAGE} does not contain {phrase:?}");
+        assert!(matches_constant, "{PAGE} contains {phrase:?}, but the constant has changed");
     }
 }

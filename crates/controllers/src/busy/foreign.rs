@@ -1,4 +1,10 @@
 //! Counts hints that a rule would set but that Belay does not own, and warns once if many pods are affected.
+//!
+//! # Events
+//!
+//! - `HintNotManaged` (Warning, Yield, leader's pod): A hint of a busy rule was set outside Belay on three or more
+//!   pods, usually by their pod template. Remove it from the template, or disable the hint in the rule. Each leader
+//!   reports this once per rule and hint.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,18 @@
 //! Events about the node order and about other controllers that write deletion costs.
+//!
+//! # Events
+//!
+//! - `RankingCompleted` (Normal, Rank, leader's pod): The order in which nodes are emptied has changed. The message
+//!   shows the number of nodes in each group, and the first five nodes. Published at most once per minute. No action is
+//!   needed.
+//! - `DeletionCostLeftAlone` (Warning, Yield, ReplicaSet or ReplicationController): Another client set a negative
+//!   deletion cost on a pod, so Belay stops managing the workload's deletion costs until Belay restarts. To make that
+//!   permanent, opt the workload out with the annotation in the message.
+//! - `DeletionCostStoodDown` (Warning, Yield, Node or ReplicaSet): Another controller overwrites the deletion costs of
+//!   these pods, so Belay pauses its updates, at least until the time in the message. Disable deletion costs in one of
+//!   the two controllers.
+//! - `DeletionCostResumed` (Normal, Yield, Node or ReplicaSet): The other controller stopped overwriting deletion
+//!   costs, so Belay resumed its updates. No action is needed.
 
 use belay_decide::action::{Event, Reference};
 use belay_decide::cost::cluster::{Cluster, Scope, StandDown, Steered};

@@ -1,4 +1,9 @@
 //! Writes a plan to the ConsolidationPlan, and publishes Events for pools that cannot be consolidated.
+//!
+//! # Events
+//!
+//! - `NodePoolKept` (Normal, Plan, ConsolidationPlan): One pod or PodDisruptionBudget blocks the removal of every node
+//!   in a pool. To allow consolidation, change the object in the message.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -3,6 +3,16 @@
 //! It protects pods from eviction clients that do not read hints. A busy pod is held based on the cache. An idle pod is
 //! checked again with a live read, because a job may have just been assigned. Each webhook replica computes the
 //! deadline itself, as the earliest of those given by the EvictionHold, the pod and the replica's memory.
+//!
+//! # Held evictions
+//!
+//! - `PodBusy`: The pod is running a job. Wait for the job to finish. `belay explain pod` shows which expression
+//!   matched.
+//! - `PodStarting`: The pod's state is `Starting`, or Belay has not seen its owner yet. No action is needed.
+//! - `PodStateUnknown`: An expression of the busy rule failed, or the pod's owner is missing or cannot be read, and the
+//!   rule's `onUnknown` is `Busy`. The message includes the error.
+//! - `OwnerRetiring`: The pod is idle. Its owner is being deleted, and the owner's finalizer decides when the pod is
+//!   removed. If this persists, check what the owner is waiting for.
 
 use std::time::Duration;
 

@@ -2,6 +2,13 @@
 //!
 //! Each reconcile starts from the stored objects. Only the debounce and the count of removed keys are kept in memory.
 //! Losing them costs a few seconds or three writes.
+//!
+//! # Events
+//!
+//! - `HintConflict` (Warning, Yield, pod): Another client changed a hint or keeps removing it, so Belay stopped
+//!   managing that hint on the pod. If that is not intended, find the controller or GitOps tool that modifies it.
+//! - `BusyTooLong` (Warning, Release, pod): The pod has been busy for longer than `maxBusy`. It now has the hints of an
+//!   idle pod, and can be evicted. Check whether the job is stuck, or raise `maxBusy`.
 
 use std::collections::BTreeMap;
 

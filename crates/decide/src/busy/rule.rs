@@ -21,16 +21,19 @@ const MAX_STATES: usize = 16;
 /// Maximum length of a rule name. The name must be a DNS label, because `<name>.busy.belay.dev` is a webhook name.
 const MAX_NAME: usize = 40;
 
+// Listed in docs/reference/reasons.md as: Busy states
 /// The work state of a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 pub enum State {
-    /// The job has finished, and the pod only has to exit.
+    /// The job has finished, or the pod has succeeded or failed. Belay allows the eviction.
     Done,
-    /// The pod is running a job.
+    /// The pod is running a job. Belay holds the eviction.
     Busy,
-    /// The pod is about to run a job, or was created for a job that is not visible yet.
+    /// The pod is about to run a job, is idle within `startupGrace`, or is less than 30 seconds old and its owner is
+    /// not visible yet. Belay holds the eviction once the pod is running.
     Starting,
-    /// The pod has no job.
+    /// The pod has no job. Belay confirms that with a live read, and then allows the eviction or deletes the pod's
+    /// owner.
     Idle,
 }
 

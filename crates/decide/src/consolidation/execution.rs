@@ -17,18 +17,22 @@ pub struct Execution {
     pub withdrawal: Option<Withdrawal>,
 }
 
+// Listed in docs/reference/reasons.md as: Command steps
 /// The progress of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The nodes are being tainted.
+    /// Belay adds the taint `belay.dev/consolidating:NoSchedule` to the nodes. It then checks again that each node is a
+    /// candidate, that the NodePool disruption budgets allow the removal, and that every pod can be rescheduled.
     Tainting,
-    /// The nodes are tainted, need no replacement, and await the final validation.
+    /// No replacement node is needed. Belay waits a few seconds for pods that were being bound to the nodes.
     Validating,
-    /// The replacement NodeClaim has been requested.
+    /// Belay creates the replacement NodeClaim and waits for its node. Until the command ends, the replacement has the
+    /// label `belay.dev/replacement` and the annotation `karpenter.sh/do-not-disrupt`.
     Launching,
-    /// The nodes' NodeClaims are deleted, and Karpenter drains the nodes.
+    /// After a final check, Belay deletes the nodes' NodeClaims, and Karpenter drains the nodes. PodDisruptionBudgets,
+    /// holds and handovers apply.
     Deleting,
-    /// The command is being undone.
+    /// Belay is undoing the command.
     Withdrawing,
 }
 
@@ -72,30 +76,36 @@ pub struct Withdrawal {
     pub message: String,
 }
 
+// Listed in docs/reference/reasons.md as: Withdrawn commands
 /// The machine-readable reason for withdrawing a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// The mode is no longer `Execute`.
+    /// `consolidation.mode` is no longer `Execute`, or `belay cleanup` was run.
     ModeChanged,
-    /// A node's NodePool is no longer listed, or is not in Execute mode.
+    /// A node's NodePool is no longer in `consolidation.executeNodePools`, or no longer has the disruption budget that
+    /// stops Karpenter from consolidating it.
     NotHandedOver,
-    /// A node is no longer a candidate for removal.
+    /// A node is no longer a candidate for removal, or another client is removing it.
     NoCandidate,
-    /// The disruption budgets do not allow all of the nodes to be removed.
+    /// The NodePool disruption budgets do not allow the removal, because they changed or other nodes are being
+    /// disrupted.
     NoBudget,
-    /// A pod cannot be rescheduled.
+    /// A pod on the nodes cannot be rescheduled. The pod may have arrived after the command started.
     NoPlace,
-    /// The replacement would now be different, unnecessary, or not worth its cost.
+    /// The replacement node would now come from another NodePool, would not be cheaper, or is not needed.
     ReplacementChanged,
     /// The replacement's NodePool has reached its limits.
     PoolLimits,
-    /// The replacement no longer exists, or did not start in time.
+    /// The replacement NodeClaim was deleted, was not launched within 1 minute, or was not initialized within 10
+    /// minutes. Karpenter makes no disruption decisions until the NodeClaim is launched.
     ReplacementFailed,
     /// A user or another controller removed the taint from a node.
     TaintRemoved,
     /// The API server rejected a write.
     WriteRefused,
-    /// A step took too long.
+    /// A step did not finish within 5 minutes (15 for `Launching`). The API server may have been unavailable, or Belay
+    /// lacks permission to read a kind that validation needs. Without permissions for nodes, pods and NodeClaims, a
+    /// command makes no progress.
     TimedOut,
 }
 

@@ -1,4 +1,9 @@
 //! Removes what a completed or interrupted command added to the cluster.
+//!
+//! # Events
+//!
+//! - `ConsolidationWithdrawn` (Warning, Consolidate, ConsolidationPlan): Belay removed taints, labels or a replacement
+//!   NodeClaim of a command that the ConsolidationPlan does not record. No action is needed.
 
 use std::collections::BTreeSet;
 

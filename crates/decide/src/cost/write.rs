@@ -1,4 +1,9 @@
 //! Builds the write that sets one pod's deletion cost to its desired value.
+//!
+//! # Events
+//!
+//! - `DeletionCostConflict` (Warning, Yield, pod): Another client changed the pod's deletion cost or keeps removing it,
+//!   so Belay stopped managing it on this pod. If that is not intended, find the client that modifies it.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,16 @@
 //! Phase transitions of a hold (release, completion, deletion) and their Events. Shared by Restart and Scale.
+//!
+//! # Events
+//!
+//! - `EvictionHeld` (Normal, Hold, workload): Belay is holding a pod's eviction until the pod is replaced. The message
+//!   includes the eviction client and the deadline. No action is needed.
+//! - `HandoverBlocked` (Warning, Hold, workload): A quota, a volume, a paused Deployment or a similar problem blocks
+//!   the replacement pod. Fix the cause in the message before the deadline.
+//! - `EvictionReleased` (Normal, Release, workload): The hold was released with the outcome `HandedOver`, `NotNeeded`,
+//!   `VictimGone` or `Abandoned`. No action is needed.
+//! - `HandoverFailed` (Warning, Release, workload): The hold was released without a replacement pod, with the outcome
+//!   `Expired` or `Reverted`. For `Expired`, check why the replacement pod did not become available, or raise
+//!   `readinessDeadlineSeconds`. For `Reverted`, check your GitOps tool.
 
 use jiff::{SignedDuration, Timestamp};
 

@@ -3,6 +3,16 @@
 //! They require `trigger: OnDoom`. Some node removal signals flap, so a signal must first be stable for a while. The
 //! pod then gets a hold, which is handled like the hold of a requested eviction. If the signal disappears before the
 //! handover has started, the hold is deleted.
+//!
+//! # Events
+//!
+//! - `NodeAboutToGo` (Normal, Hold, workload): A pod's node is being removed, so Belay starts a handover before any
+//!   eviction (`trigger: OnDoom`). The message includes the node and the signal. No action is needed.
+//! - `NodeStays` (Normal, Withdraw, workload): The node removal signal disappeared before the handover changed
+//!   anything, so Belay deleted the hold. The pod remains protected. No action is needed.
+//! - `HandoverPutOff` (Normal, Withdraw, workload): No surge pod was available by the deadline, and no client has
+//!   requested the eviction. The pod remains protected, and Belay retries while the node is being removed. Check why
+//!   the surge pod does not start.
 
 use std::borrow::Cow;
 use std::ops::ControlFlow;

@@ -1,4 +1,18 @@
 //! Reconciles Restart handovers: one rollout per drain, and one retry if the restart is reverted.
+//!
+//! # Active holds
+//!
+//! - `Restarting`: Belay is restarting the Deployment.
+//! - `RestartRefused`: The API server rejects the restart, and Belay keeps retrying. The message includes the error.
+//! - `RollingBack`: The handover failed, and Belay is restoring the pod template (`onFailure: RollBack`).
+//!
+//! # Events
+//!
+//! - `HandoverStarted` (Normal, Restart, Deployment): Belay restarted the Deployment to replace a held pod. No action
+//!   is needed.
+//! - `RestartRenewed` (Warning, Restart, Deployment): Another client reverted the restart, so Belay restarts the
+//!   Deployment once more. A second revert releases the pod. Check whether a GitOps tool removes the
+//!   `belay.dev/restart` annotation.
 
 use jiff::{SignedDuration, Timestamp};
 

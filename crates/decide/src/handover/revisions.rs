@@ -2,6 +2,12 @@
 //!
 //! A restart creates a new revision of the same application version. Without cleanup, a failed restart remains a stuck
 //! rollout, and after a successful one `kubectl rollout undo` rolls back to the same version.
+//!
+//! # Events
+//!
+//! - `HandoverRolledBack` (Warning, RollBack, Deployment): Belay restored the pod template, because the replacement pod
+//!   cannot start, or because the handover timed out and `onFailure` is `RollBack`. Fix the cause in the message before
+//!   the next drain.
 
 use super::Workload;
 use super::hold_status::{event, is_drain_over, with_remark};

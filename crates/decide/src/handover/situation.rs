@@ -3,6 +3,24 @@
 //! The Deployment's status counters are not enough. They can describe an older spec, include the held pod, or report a
 //! reverted rollout as complete. This module checks the pods instead: is another pod of the newest revision available
 //! on a node that is not being removed?
+//!
+//! # Held evictions
+//!
+//! - `ReplacementNotCreated`: The replacement pod does not exist yet. If a quota or an admission policy rejects it, the
+//!   message includes the error.
+//! - `ReplacementAwaitsVolume`: The replacement pod needs a ReadWriteOnce volume that is attached to another node. Use
+//!   the `Recreate` strategy.
+//! - `ReplacementUnschedulable`: No node fits the replacement pod. An autoscaler may be adding a node. Check the pod's
+//!   Events.
+//! - `ReplacementStarting`: The replacement pod is being scheduled, pulling images or starting. Run `kubectl describe
+//!   pod`.
+//! - `ReplacementNotReady`: The replacement pod is running but not ready. Check its readiness probe and its log.
+//! - `ReplacementNotAvailable`: The replacement pod is ready, and is waiting for `minReadySeconds`. No action is
+//!   needed.
+//! - `ReplacementOnDoomedNode`: The replacement pod is on a node that is also being removed. Uncordon a node, or wait
+//!   for the eviction of that pod.
+//! - `VictimTerminatesFirst`: The strategy is `Recreate`, so the old pod terminates before the new pod starts. No
+//!   action is needed.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -3,6 +3,11 @@
 //! All state is stored in the objects. While the pod's handover is open, the Eviction mirrors the hold's message.
 //! Otherwise the pod is evaluated as in the webhook, and either a hold is created or there is nothing to wait for.
 //! Finally, Belay sets `completionTime` and the next responder is activated.
+//!
+//! # Events
+//!
+//! - `EvictionWithdrawn` (Normal, Release, workload): An EvictionRequest was withdrawn before its handover started, so
+//!   Belay deleted the hold. No action is needed.
 
 use jiff::{SignedDuration, Timestamp};
 

@@ -46,13 +46,14 @@ pub struct HoldSpec {
     pub deadline: Timestamp,
 }
 
+// Listed in docs/reference/reasons.md as: Hold triggers
 /// The event that started a hold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum HoldTrigger {
-    /// The pod's eviction was requested.
+    /// A client called the Eviction API for the pod.
     #[default]
     Eviction,
-    /// The pod's node is about to be removed.
+    /// The pod's node is about to be removed, and the policy has `trigger: OnDoom`.
     NodeRemoval,
     /// A `lifecycle.k8s.io` EvictionRequest targets the pod.
     EvictionRequest,
@@ -69,13 +70,14 @@ impl HoldTrigger {
     }
 }
 
+// Listed in docs/reference/reasons.md as: Hold kinds
 /// The reason that a pod is held.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum HoldReason {
     /// The pod is waiting for its replacement.
     #[default]
     Handover,
-    /// The pod is busy.
+    /// The pod is waiting for its job to finish.
     Busy,
     /// The pod is idle, and is waiting for its owner to remove it.
     Retire,
@@ -134,38 +136,43 @@ pub struct HoldStatus {
     pub node_removal_canceled_at: Option<Timestamp>,
 }
 
+// Listed in docs/reference/reasons.md as: Hold phases
 /// The state of a hold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
-    /// The webhook recorded the hold, and the controller has not processed it yet.
+    /// The hold is recorded, and the controller has not processed it yet. `status.phase` is empty in this phase, and
+    /// the metric `belay_holds` reports it as `Pending`.
     #[default]
     Pending,
-    /// The controller is working on the replacement.
+    /// The controller is waiting for the replacement pod, the job or the pod's owner.
     Active,
-    /// The pod can be evicted. This is never reversed.
+    /// The pod can be evicted for the rest of its drain. This is never reversed.
     Released,
-    /// The pod is gone, or its drain has ended.
+    /// The pod is gone, and its workload is fully available or 10 minutes have passed. Or the pod was not evicted, and
+    /// its drain has ended. Belay deletes the hold after `evictionHold.historyTTL`, or when the pod is held again.
     Completed,
 }
 
+// Listed in docs/reference/reasons.md as: Hold outcomes
 /// How a hold ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The replacement is available, or the pod's Deployment is already replacing it.
+    /// The replacement pod is available, or a rollout of the Deployment is already replacing the pod.
     HandedOver,
-    /// There was nothing left to wait for: protection was disabled, or the workload cannot be handed over.
+    /// There was nothing left to wait for: protection was disabled, the workload was scaled to zero, or the busy rule
+    /// no longer holds the pod.
     NotNeeded,
-    /// Another client deleted the pod.
+    /// Another client deleted the pod before it was replaced or finished its job, or the pod's workload was deleted.
     VictimGone,
-    /// The deadline passed.
+    /// The deadline passed before a replacement pod was available or the job finished.
     Expired,
-    /// The rollout failed before the deadline. Belay reads this value but does not write it.
+    /// The rollout exceeded its `progressDeadlineSeconds`. Belay reads this value but does not write it.
     Failed,
-    /// Another client reverted the pod template, which removed the replacement.
+    /// Another client reverted the pod template or the replica count twice.
     Reverted,
-    /// Eviction requests stopped before the surge pod was available.
+    /// Eviction requests stopped before a replacement pod was available.
     Abandoned,
-    /// The pod's job finished.
+    /// The pod's job had finished when the pod was removed.
     JobEnded,
     /// The pod was idle, and its owner removed it.
     Retired,

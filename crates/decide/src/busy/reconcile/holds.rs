@@ -4,6 +4,24 @@
 //! because the webhook evaluates the pod's state on every request. A `Retire` hold is created for a pod that was idle
 //! when its eviction was requested. Its owner is deleted immediately, and the owner's finalizer decides when the pod is
 //! removed.
+//!
+//! # Active holds
+//!
+//! - `OwnerRetiring`: The pod is idle, and Belay is waiting for the deletion of its owner to remove it.
+//! - `Unknown`: Belay cannot determine whether the pod is busy. The message includes the error.
+//!
+//! # Events
+//!
+//! - `EvictionHeld` (Normal, Hold, pod): Belay is holding the eviction of a busy or starting pod. The message includes
+//!   the eviction client and the deadline. No action is needed.
+//! - `DrainMayNotWait` (Warning, Hold, pod): The eviction client can time out before the job finishes. Raise the
+//!   client's timeout, or drain the node again after the job has finished.
+//! - `OwnerRetired` (Normal, DeleteOwner, pod): Belay deleted the owner of an idle pod instead of allowing the
+//!   eviction. No action is needed.
+//! - `EvictionReleased` (Normal, Release, pod): The busy rule no longer holds busy pods, or no longer deletes the
+//!   owners of idle pods. No action is needed.
+//! - `HoldExpired` (Warning, Release, pod): The hold reached its deadline, so the pod can be evicted. Check whether the
+//!   job or the deletion of the pod's owner is stuck. If jobs need more time, raise `maxBusy`.
 
 use jiff::{SignedDuration, Timestamp};
 

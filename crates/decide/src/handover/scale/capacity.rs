@@ -3,6 +3,13 @@
 //! The same rule applies to cached pods and to live reads. A pod counts if it is available, has not been released, and
 //! either was ready before the surge started or is on a node that is not being removed. A surge pod on a node that is
 //! being removed does not count, because it would be evicted next.
+//!
+//! # Held evictions
+//!
+//! - `AwaitingSurge`: Belay's controller is about to add a surge pod (`handover: Scale`). If this persists, check that
+//!   the controller has a leader and that the workload is not in a rollout.
+//! - `AwaitingTurn`: Enough other pods are available, and the controller is about to release this pod or another one
+//!   first (`handover: Scale`). No action is needed.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,9 @@
 //! Ends a surge by restoring the replica count and removing the surge record in one write.
+//!
+//! # Events
+//!
+//! - `SurgeEnded` (Normal, ScaleBack, workload): The surge ended separately from the release of a pod. Belay restored
+//!   the replica count or the autoscaler's minimum, unless another client had changed it. No action is needed.
 
 use super::scale_target::ScaleTarget;
 use super::victim_costs;

@@ -1,5 +1,10 @@
 //! Cleans up a surge on an autoscaler whose Deployment was deleted, or that now targets a different workload. Nothing
 //! else would restore the autoscaler's minimum.
+//!
+//! # Events
+//!
+//! - `SurgeEnded` (Normal, ScaleBack, HorizontalPodAutoscaler or ScaledObject): Belay ended the surge, because the
+//!   autoscaler's workload was deleted or the autoscaler now targets another workload. No action is needed.
 
 use super::scale_target::ScaleTarget;
 use crate::action::{Action, Event, Reference};

@@ -1,4 +1,11 @@
 //! Reconciles Scale handovers. Each reconcile changes the replica count at most once.
+//!
+//! # Events
+//!
+//! - `HandoverStarted` (Normal, Surge, workload): Belay raised the replica count or the autoscaler's minimum to replace
+//!   a held pod. No action is needed.
+//! - `SurgeRenewed` (Warning, Surge, workload): Another client reverted the surge, so Belay scales up once more. A
+//!   second revert releases the pod. Check whether a GitOps tool manages the field in the message.
 
 use std::collections::BTreeSet;
 

@@ -1,0 +1,60 @@
+//! Generates `docs/reference/metrics.md` from the output of the metrics registry.
+
+use belay_cluster::metrics::Metrics;
+use webhook_server::Telemetry;
+
+use super::{assert_page, cell, code_list, table};
+
+const INTRODUCTION: &str = "\
+The webhook and the controller serve Prometheus metrics at `/metrics`, on port 8080 by default. Only the webhook serves
+the `belay_webhook_…` metrics. Other metrics that belong to one component are 0 or absent in the other component.
+To set up scraping, alerts and the dashboard, see [Monitoring](../operations/monitoring.md).";
+
+/// Label values that the help texts do not list.
+const LABEL_VALUES: &str = "\
+## Label values
+
+[Reasons](reasons.md) describes the reasons of evictions and withdrawn commands, hold phases and outcomes, busy states,
+plan obstacles and self-probe results. Other labels have these values:
+
+- `kind` of `belay_writes_total`: `Certificates`, `ConsolidationPlan`, `ConsolidationPlanStatus`, `Deployment`, `Event`,
+  `EvictionHold`, `EvictionHoldStatus`, `EvictionStatus` (responses to EvictionRequests), `HandoverPolicyStatus`,
+  `Node`, `NodeClaim`, `Owner` (deletions of the owners of idle pods), `Pod` (hints and deletion costs) and
+  `ReplicaSet`.
+- `reason` of `belay_webhook_handshake_failures_total`: `PeerRefused`, `NoCertificate`, `Timeout`, `Protocol` and
+  `PeerClosed`.
+- `reason` of `belay_webhook_requests_unserved_total`: `Overloaded`, `Panicked` and `TimedOut`, and for requests that
+  could not be read `TooLarge`, `NoRoom`, `SlowBody` and `BrokenBody`.
+- `step` of `belay_certificate_rotation_step`: `Create`, `Adopt`, `PatchBundles`, `Publish`, `Record`, `Activate`,
+  `Retire` and `Damaged`.";
+
+/// Returns the label names of the first sample of a series.
+fn labels<'a>(encoded: &'a str, series: &str) -> Vec<&'a str> {
+    let sample = encoded.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix('{')?.split_once("} "));
+    let pairs = sample.into_iter().flat_map(|(pairs, _)| pairs.split("\","));
+    pairs.filter_map(|pair| Some(pair.split_once("=\"")?.0)).collect()
+}
+
+/// Returns the row of a metric, given the rest of its `# TYPE` line.
+fn row(encoded: &str, declaration: &str) -> String {
+    let (family, kind) = declaration.split_once(' ').unwrap();
+    let help_prefix = format!("# HELP {family} ");
+    let help = encoded.lines().find_map(|line| line.strip_prefix(help_prefix.as_str())).unwrap();
+    let name = if kind == "counter" { format!("{family}_total") } else { family.to_owned() };
+    let series = if kind == "histogram" { format!("{family}_count") } else { name.clone() };
+    format!("| `{name}` | {kind} | {} | {} |", code_list(labels(encoded, &series)), cell(help))
+}
+
+#[test]
+fn page_is_up_to_date() {
+    // Labels only appear in the output of a metric that has a sample.
+    let metrics = Metrics::default();
+    metrics.count_everything();
+    metrics.register(Telemetry::register).count_everything();
+    let encoded = metrics.encode().unwrap();
+    let declarations = encoded.lines().filter_map(|line| line.strip_prefix("# TYPE "));
+    let mut rows: Vec<_> = declarations.map(|declaration| row(&encoded, declaration)).collect();
+    rows.sort();
+    let all = table(&["Metric", "Type", "Labels", "Description"], &rows);
+    assert_page("metrics", "Metrics", &[INTRODUCTION.to_owned(), all, LABEL_VALUES.to_owned()]);
+}
