@@ -63,7 +63,7 @@ fn every_alert_has_a_runbook_and_the_other_way_round() {
     let headings: Vec<&str> = runbooks.iter().map(|(heading, _)| heading.as_str()).collect();
     assert_eq!(headings, alerts, "the headings in docs/{RUNBOOKS} must follow the order of files/alerts.yaml");
     for (heading, text) in &runbooks {
-        for part in ["**Meaning.**", "**Impact.**", "**Look at**", "**Do**"] {
+        for part in ["**Meaning.**", "**Impact.**", "**Diagnosis.**", "**Mitigation.**"] {
             assert!(text.contains(part), "{heading} has no {part}");
         }
     }
