@@ -1,9 +1,9 @@
-//! The Scale handover from outside, handovers that begin by themselves, and the real evictors beside Belay.
+//! Tests Scale handovers, handovers that node removal starts, and real eviction clients.
 //!
-//! What is claimed here is counted where it happens: pods that were available by a watch of them, writes and refused
-//! evictions by the API server's audit log. The tests share one control plane and one Belay, and run in parallel, each in
-//! a namespace and on nodes of its own; those that uninstall Belay have clusters of their own. Deaths of leaders in each
-//! phase of a surge are in `faults`, and Karpenter's own node termination is in `karpenter`.
+//! Pod availability is measured with a watch. Writes and denied evictions are counted in the API server's audit log.
+//! The tests share one control plane and one Belay installation. They run in parallel, each with its own namespace and
+//! nodes. Tests that uninstall Belay have their own clusters. `faults` tests leader failures in each phase of a surge,
+//! and `karpenter` tests Karpenter's node termination.
 
 mod autoscalers;
 mod cordons;

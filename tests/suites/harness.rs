@@ -1,4 +1,4 @@
-//! Tests of the harness itself, on the real control plane: what the other end-to-end tests take for granted.
+//! Tests of the harness itself on a real control plane. The other end-to-end tests rely on this behavior.
 
 mod arc;
 mod autoscaling;

@@ -1,5 +1,4 @@
-//! Belay installed by other tools than `helm install`, and uninstallations that do not go to their end. Each test has a
-//! control plane of its own.
+//! Installation with tools other than `helm install`, and interrupted uninstalls. Each test has its own control plane.
 
 mod rendered;
 mod stage;

@@ -1,9 +1,9 @@
-//! Belay beside the real Karpenter: who writes how much, what Karpenter takes nodes for, who gives way to whom, how a
-//! node of Karpenter's ends, and whether a plan comes true.
+//! Tests with the real Karpenter: write counts, empty node detection, conflicts over deletion costs, node termination,
+//! and the accuracy of plans.
 //!
-//! Each test has a cluster and a Karpenter of its own, since both concern all of a cluster's nodes.
+//! Each test has its own cluster and Karpenter, because Belay and Karpenter both act on all nodes of a cluster.
 
-#![expect(clippy::expect_used, reason = "a helper that cannot go on fails the test that called it")]
+#![expect(clippy::expect_used, reason = "a panic in a helper fails the calling test")]
 
 mod empty;
 mod give_way;

@@ -1,9 +1,9 @@
-//! The page of a plan in a real browser: what people see there, can do, and are safe from.
+//! Tests the HTML plan report in a real browser: its content, accessibility and security.
 //!
-//! The pages are those that the program's own tests compare with what it would write (`crates/report/src/html/tests.rs`):
-//! `usual.html` shows one of everything, and `hostile.html` the same with markup before every text.
+//! The pages are the golden files of `crates/report/src/html/tests.rs`. `usual.html` contains one of each element, and
+//! `hostile.html` is the same page with markup before every string.
 
-#![expect(clippy::unwrap_used, reason = "what fails here fails the test")]
+#![expect(clippy::unwrap_used, reason = "a panic in a helper fails the calling test")]
 
 mod browser;
 
@@ -23,7 +23,7 @@ fn open(name: &str) -> Browser {
     Browser::open(&page(name)).unwrap()
 }
 
-/// Unfolds everything.
+/// A script that expands all `details` elements.
 const UNFOLD: &str = "document.querySelectorAll('details').forEach((one) => { one.open = true; })";
 
 #[test]
@@ -32,19 +32,19 @@ fn the_answer_comes_first_and_then_what_it_rests_on() {
     let text = text.as_str().unwrap();
     let mut rest = text;
     for words in [
-        "4 nodes can go",
-        "saved an hour",
-        "1. Delete 2 nodes of general",
-        "node-a goes",
-        "node-c takes 2 pods",
-        "2. Replace 2 nodes of batch by a new one",
-        "batch (new 1) comes",
-        "NodePool/spot the budgets let no node go",
+        "4 nodes can be removed",
+        "saved per hour",
+        "1. Delete 2 nodes in general",
+        "node-a removed",
+        "node-c receives 2 pods",
+        "2. Replace 2 nodes in batch with a new node",
+        "batch (new 1) new",
+        "NodePool/spot blocked by disruption budgets",
         "DoNotDisrupt 1 node",
-        "What to change first if more should go",
-        "whether pods may be evicted is not known",
+        "Warnings and recommendations",
+        "cannot check whether pods can be evicted",
     ] {
-        let Some((_, after)) = rest.split_once(words) else { panic!("{words:?} is not there, or too early:\n{text}") };
+        let Some((_, after)) = rest.split_once(words) else { panic!("{words:?} is missing or out of order:\n{text}") };
         rest = after;
     }
 }
@@ -52,12 +52,12 @@ fn the_answer_comes_first_and_then_what_it_rests_on() {
 #[test]
 fn a_pod_that_moves_is_as_wide_as_what_it_takes_by_the_measure_that_is_chosen() {
     let mut browser = open("usual.html");
-    // Of the node's 3.92 cores and 14 GiB it takes one, and two.
+    // The pod requests 1 of the node's 3.92 CPUs and 2 of its 14 GiB.
     let share = "(() => { const pod = document.querySelector('.bar [title=\"shop/search-0\"]'); \
                  return pod.offsetWidth / pod.parentElement.clientWidth; })()";
     let mut is_near = |expected: f64| {
         let found = browser.evaluate(share).unwrap().as_f64().unwrap();
-        assert!((found - expected).abs() < 0.01, "{found} and not {expected}");
+        assert!((found - expected).abs() < 0.01, "expected {expected}, found {found}");
         browser.evaluate("document.getElementById('by-memory').click()").unwrap();
     };
     is_near(1.0 / 3.92);
@@ -76,7 +76,7 @@ fn names_that_are_markup_stay_text() {
     assert_eq!(browser.requests().len(), 1, "{:?}", browser.requests());
 }
 
-/// What a text would do that came into the page as markup: run a script, and ask a server for an image.
+/// Simulates injected markup that runs a script and loads an image from `server`. Returns whether the script ran.
 fn intrude(browser: &mut Browser, server: SocketAddr) -> Value {
     let image = format!("http://{server}/");
     browser.evaluate(&format!("({})({image:?})", include_str!("page/intrude.js"))).unwrap()
@@ -91,7 +91,7 @@ fn nothing_that_gets_into_the_page_can_load_or_run_anything() {
     std::thread::spawn(move || server.incoming().try_for_each(|request| asked.send(request.is_ok())));
     assert_eq!(intrude(&mut browser, address), json!(false));
     assert_eq!(requests.try_recv(), Err(TryRecvError::Empty));
-    // Without its policy the same page lets both through.
+    // Without its Content Security Policy, the same page allows both.
     let unguarded = std::fs::read_to_string(page("usual.html")).unwrap().replace("Content-Security-Policy", "");
     let file = browser.instance.folder().join("unguarded.html");
     std::fs::write(&file, unguarded).unwrap();
@@ -103,7 +103,7 @@ fn nothing_that_gets_into_the_page_can_load_or_run_anything() {
 #[test]
 fn the_keyboard_reaches_each_control_and_shows_where_it_is() {
     let mut browser = open("usual.html");
-    // The browser itself reaches one of several radio buttons, and from there the others by arrows.
+    // Tab reaches only the selected radio button. The arrow keys reach the others.
     let controls = "const controls = [...document.querySelectorAll('a, summary, input:checked')]; controls.length";
     let count = browser.evaluate(controls).unwrap().as_u64().unwrap();
     let mut reached = BTreeSet::new();
@@ -136,7 +136,7 @@ fn who_hears_the_page_is_told_the_same() {
         ("banner", ""),
         ("main", ""),
         ("navigation", "On this page"),
-        ("heading", "4 nodes can go"),
+        ("heading", "4 nodes can be removed"),
         ("radio", "Memory"),
         ("columnheader", "Pod"),
         ("rowheader", "4 shop/search-0"),

@@ -1,5 +1,5 @@
-//! The ConsolidationPlan on a control plane of its own, from its installation to its uninstallation. Node groups stand in
-//! for Karpenter's pools.
+//! The ConsolidationPlan from installation to uninstall, on a dedicated control plane. The tests use node groups instead
+//! of Karpenter NodePools.
 
 mod costs;
 mod stage;
@@ -67,19 +67,19 @@ async fn nothing_is_written_at_rest(ns: &Namespace, belay: &Belay) -> anyhow::Re
 
 async fn a_deleted_plan_comes_back_and_refusals_are_told(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
     ns.kubectl(["delete", "consolidationplan/cluster", "--wait=false"]).ok().await?;
-    ns.eventually("it is back", SOON, async || published(ns).await).await?;
-    let refused = json!([{"nodePool": "general", "message": "it is no NodePool"}]);
+    ns.eventually("the plan is recreated", SOON, async || published(ns).await).await?;
+    let refused = json!([{"nodePool": "general", "message": "not a NodePool"}]);
     let patch = format!("--patch={}", json!({"status": {"refused": refused}}));
-    // A leader takes refusals away once, when it has begun: in this mode there are none.
-    ns.eventually("`belay plan` tells what is refused", SOON, async || {
+    // A new leader clears `status.refused` once, because Advise mode has no refusals. So patch on every attempt.
+    ns.eventually("`belay plan` shows the refused pool", SOON, async || {
         ns.kubectl(["patch", "consolidationplan/cluster", "--subresource=status", "--type=merge", &patch]).ok().await?;
         let text = belay.run(["plan"]).await?.ok().await?;
-        ensure!(text.contains("Not carried out in general") && text.contains("it is no NodePool"), "{text}");
+        ensure!(text.contains("Cannot execute in general") && text.contains("not a NodePool"), "{text}");
         Ok(())
     })
     .await?;
 
-    // The annotation ends by itself, some seconds after the last change.
+    // The annotation expires a few seconds after the last change to the cluster.
     let started = ns.list("pods").await?[0]["status"]["startTime"].as_str().unwrap_or_default().parse()?;
     let kept_for = belay_e2e::clock::now().duration_since(started).as_secs() + 4;
     let annotation = format!("karpenter.sh/do-not-disrupt={kept_for}s");
@@ -93,11 +93,14 @@ async fn a_kind_that_is_refused_is_unread_and_a_hold_works(ns: &Namespace, belay
     let rules: Vec<_> = rules.filter(|rule| rule["apiGroups"] != json!(["policy"])).collect();
     let patch = format!("--patch={}", json!({"rules": rules}));
     ns.kubectl(["patch", "clusterrole/belay-planner", "--type=merge", "--field-manager=helm", &patch]).ok().await?;
-    // A watch that runs is not asked for its right again.
+    // Permissions are not checked again for a running watch, so change the leader.
     another_leads(ns, belay).await?;
-    ns.eventually("the plan says what it could not read", SOON, async || {
+    ns.eventually("the plan reports the unreadable kind", SOON, async || {
         let unread = &published(ns).await?["unread"][0];
-        ensure!(unread["kind"] == "PodDisruptionBudget" && unread.to_string().contains("missing right"), "{unread}");
+        ensure!(
+            unread["kind"] == "PodDisruptionBudget" && unread.to_string().contains("missing permission"),
+            "{unread}"
+        );
         Ok(())
     })
     .await?;
@@ -119,7 +122,7 @@ async fn plans_alone_take_their_prices_from_a_config_map(ns: &Namespace, belay: 
     belay.upgrade(values).await?;
     ns.eventually("the plan says that the ConfigMap is missing", SOON, async || {
         let unread = &published(ns).await?["unread"];
-        ensure!(unread.to_string().contains("belay-system/types is not there"), "{unread}");
+        ensure!(unread.to_string().contains("belay-system/types does not exist"), "{unread}");
         Ok(())
     })
     .await?;
@@ -128,7 +131,7 @@ async fn plans_alone_take_their_prices_from_a_config_map(ns: &Namespace, belay: 
     let types = json!([{"name": "m4", "offerings": [{"Price": 3.0, "Requirements": offered}]}]);
     let key = format!("--from-literal=instance_types.json={types}");
     ns.cluster().kubectl(["create", "configmap", "types", "--namespace=belay-system", &key]).ok().await?;
-    ns.eventually("the ConfigMap's price counts", SOON, async || {
+    ns.eventually("the plan uses the ConfigMap's price", SOON, async || {
         let plan = published(ns).await?;
         let price = if plan["total"]["nodes"] == 1 { "3.0000" } else { "6.0000" };
         ensure!(plan["unread"] == json!([]) && plan["total"]["savingsPerHour"] == price, "{plan}");

@@ -1,5 +1,5 @@
-//! EvictionRequests (KEP-4563): on an API server that serves them, with the controller that no program of 1.37 contains
-//! played by [`belay_e2e::eviction_requests`]; and on one that does not, where everything else goes on.
+//! EvictionRequests (KEP-4563), on API servers that do and do not serve them. Kubernetes 1.37 does not include their
+//! controller, so [`belay_e2e::eviction_requests`] simulates it.
 
 mod handed_over;
 mod left;

@@ -1,4 +1,4 @@
-//! Rollouts are handed over by Scale, beside Argo Rollouts' own controller.
+//! Scale handovers of Argo Rollouts, with the real Argo Rollouts controller.
 
 use anyhow::ensure;
 use belay_e2e::availability::Availability;
@@ -9,14 +9,14 @@ use serde_json::{Value, json};
 
 use crate::support::{SOON, condition, hold_in_phase, protected};
 
-/// A test with a protected Rollout of two replicas, whose template is that of a Deployment of the same name.
+/// Runs a test with a protected two-replica Rollout that uses the template of a Deployment with the same name.
 fn with_rollout(name: &str, strategy: &Value, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>) {
     test_on(&Cluster::shared("rollouts"), name, async |ns: &Namespace| {
         let cluster = ns.cluster();
         let (program, definitions) = tokio::task::spawn_blocking(programs::argo_rollouts).await??;
         cluster.crds(&definitions).await?;
         cluster.belay_with(json!({"admissionPolicy": {"enabled": true}})).await?;
-        // It would listen on all addresses; on a port that there is not it listens nowhere, and goes on.
+        // The controller would listen on all addresses. With an invalid port it does not listen, but keeps running.
         let args = ["--namespaced", "-n", ns.name(), "--leader-elect=false", "--metricsPort=-1", "--healthzPort=-1"];
         let controller = Tool::new(cluster.control_plane().spawner().clone(), &program, args);
         let _controller = controller.env("KUBECONFIG", cluster.kubeconfig()).start().await?;

@@ -1,7 +1,7 @@
-//! Handovers that do not go their way: drains that are given up, people who undo, pause and scale, writes that are refused.
+//! Handovers that run into problems: abandoned drains, concurrent undo, pause and scale commands, and rejected writes.
 //!
-//! The tests share one control plane and one Belay, whose `abandonAfter` is as short as it may be. The tests that wait for
-//! it are in `abandoned`, which runs as the separate stage `timeouts`.
+//! The tests share one control plane and one Belay installation with the shortest valid `abandonAfter`. The tests that
+//! wait for it are in `abandoned`, which runs as the separate stage `timeouts`.
 
 mod abandoned;
 mod history;

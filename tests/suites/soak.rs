@@ -1,4 +1,4 @@
-//! A soak that is short enough to be run with all other tests: what `cargo xtask soak` does a thousand times.
+//! A short version of `cargo xtask soak` that runs with the other tests.
 
 use belay_e2e::soak::{Entries, Soak, run};
 

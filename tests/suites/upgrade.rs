@@ -17,26 +17,26 @@ async fn helm(ns: &Namespace, args: &[&str]) -> anyhow::Result<()> {
     Belay::of(ns.cluster()).whole(SOON).await
 }
 
-/// Begins a surge that has no room.
-async fn held(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<()> {
+/// Starts a surge whose pod is unschedulable, and waits until the denial contains `words`.
+async fn held(ns: &Namespace, victim: &PodInfo, words: &str) -> anyhow::Result<()> {
     ns.cordon(&victim.node).await?;
-    ns.eventually("its stand-in waits for a node", SOON, async || {
+    ns.eventually("the surge pod is unschedulable", SOON, async || {
         let refusal = evict(ns, &victim.name).await?;
-        ensure!(refusal.as_ref().is_some_and(|refusal| refusal.contains("no node fits")), "{refusal:?}");
+        ensure!(refusal.as_ref().is_some_and(|refusal| refusal.contains(words)), "{refusal:?}");
         Ok(())
     })
     .await
 }
 
-/// What was begun before goes on: the busy pod is held, and so is the victim until there is room.
+/// Checks that the existing holds continue, and that the handover completes once a node is added.
 async fn goes_on(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<()> {
     held_as(ns, "worker", "PodBusy").await?;
     told(ns, "worker", WORKING, &[]).await?;
-    ensure!(evict(ns, &victim.name).await?.is_some(), "it passed");
+    ensure!(evict(ns, &victim.name).await?.is_some(), "the eviction was allowed");
     ns.nodes(1).await?;
     let hold = hold_in_phase(ns, victim, "Completed").await?;
     ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
-    ns.eventually("the surge is put back", SOON, async || {
+    ns.eventually("the replica count is restored", SOON, async || {
         let web = ns.get("deployment", "web").await?;
         ensure!(web["spec"]["replicas"] == 1 && web["metadata"]["annotations"]["belay.dev/surge"].is_null(), "{web}");
         Ok(())
@@ -121,12 +121,13 @@ fn upgrade_and_roll_back(release: Release) {
         worker(ns, "worker", "steady", "working").await?;
         ns.ready("worker", SOON).await?;
         let (web, victim) = protected_web(ns.web("web"), "handover: Scale").await?;
-        held(ns, &victim).await?;
+        // The released versions word the denial differently.
+        held(ns, &victim, "no node fits").await?;
 
         let chart = Belay::chart()?;
         let new = "--set=image.repository=belay,consolidation.mode=Execute,consolidation.executeNodePools={general}";
         helm(ns, &["upgrade", "belay", &chart, "--reset-then-reuse-values", new]).await?;
-        ns.eventually("a plan is published, and says that there is no such pool", SOON, async || {
+        ns.eventually("a plan is published and reports the missing pool", SOON, async || {
             let status = &ns.get("consolidationplan", "cluster").await?["status"];
             ensure!(status["plannedFor"].is_string() && status["refused"][0]["nodePool"] == "general", "{status}");
             Ok(())
@@ -134,7 +135,7 @@ fn upgrade_and_roll_back(release: Release) {
         .await?;
         goes_on(ns, &victim).await?;
         let victim = web.only_pod().await?;
-        held(ns, &victim).await?;
+        held(ns, &victim, "is unschedulable").await?;
 
         helm(ns, &["rollback", "belay", "1"]).await?;
         goes_on(ns, &victim).await?;

@@ -1,4 +1,4 @@
-//! Workloads whose replicas an autoscaler governs: its minimum is raised and put back, never the number under its feet.
+//! Workloads with an autoscaler. Belay surges by raising the autoscaler's minimum, and restores it afterwards.
 
 use std::time::Duration;
 
@@ -11,8 +11,7 @@ use crate::handover::stage::handover;
 use crate::handover::surge::{self, PATIENCE, written_by_belay};
 use crate::support::{SOON, condition, evict, evict_until_it_passes, holds, policy, protected};
 
-/// A HorizontalPodAutoscaler of the Deployment `web`. Nobody serves metrics here, so it keeps the bounds and nothing
-/// else.
+/// Creates a HorizontalPodAutoscaler for Deployment `web`. There is no metrics server, so it only enforces its bounds.
 async fn autoscaler(ns: &Namespace, minimum: i32, maximum: i32) -> anyhow::Result<()> {
     ns.apply(&format!(
         "apiVersion: autoscaling/v2\nkind: HorizontalPodAutoscaler\nmetadata: {{name: web}}\nspec:\n  minReplicas: \
@@ -22,9 +21,9 @@ async fn autoscaler(ns: &Namespace, minimum: i32, maximum: i32) -> anyhow::Resul
     .await
 }
 
-/// Waits until the autoscaler's controller has looked at it.
+/// Waits until the HorizontalPodAutoscaler has been reconciled.
 async fn at_work(ns: &Namespace, name: &str) -> anyhow::Result<()> {
-    ns.eventually(&format!("the autoscaler {name} is at work"), SOON, async || {
+    ns.eventually(&format!("the autoscaler {name} is reconciled"), SOON, async || {
         let autoscaler = ns.get("horizontalpodautoscaler", name).await?;
         let able = autoscaler["status"]["conditions"].as_array().into_iter().flatten();
         ensure!(able.clone().any(|condition| condition["type"] == "AbleToScale"), "{}", autoscaler["status"]);
@@ -33,7 +32,7 @@ async fn at_work(ns: &Namespace, name: &str) -> anyhow::Result<()> {
     .await
 }
 
-/// The Deployment is drained off its only node: what was done to the object that governs it, and how it ended.
+/// Drains the Deployment's only node, and checks the writes to its autoscaler and the final state.
 async fn is_handed_over(scene: Scene<'_>, governor: &str, field: &str, minimum: i64) -> anyhow::Result<()> {
     let ns = scene.ns;
     let node = only_node(&scene.pods)?;
@@ -44,7 +43,7 @@ async fn is_handed_over(scene: Scene<'_>, governor: &str, field: &str, minimum: 
     surge::none(ns, "deployment", "web").await?;
     let exit = drain.exit(PATIENCE).await?;
     ensure!(exit.success(), "{exit}");
-    ns.eventually("the minimum is what it was", SOON, async || surge::none(ns, governor, "web").await).await?;
+    ns.eventually("the minimum is restored", SOON, async || surge::none(ns, governor, "web").await).await?;
     let now = scene.at_rest().await?;
     scene.ensure_moved(&now, &[&node])?;
     for victim in &scene.pods {
@@ -52,7 +51,7 @@ async fn is_handed_over(scene: Scene<'_>, governor: &str, field: &str, minimum: 
     }
     let written = written_by_belay(ns, governor, field)?;
     ensure!(written == [4, minimum], "{field}: {written:?}");
-    // The autoscaler raises the number; taking it back is left to Belay, as an autoscaler waits for minutes.
+    // The autoscaler scales up. Belay scales back down itself, because an autoscaler would wait for minutes.
     let replicas = written_by_belay(ns, "deployments", "replicas")?;
     ensure!(replicas == [3], "replicas: {replicas:?}");
     let object = ns.get(governor, "web").await?;
@@ -68,7 +67,7 @@ fn an_autoscalers_minimum_is_raised_and_put_back() {
         ns.nodes(1).await?;
         let web = web(ns, 3).ready_after(Duration::from_secs(2)).create().await?;
         web.available(SOON).await?;
-        // It has scaled the workload up, to more than its minimum.
+        // The workload has more replicas than the minimum, as after a scale-up.
         autoscaler(ns, 1, 8).await?;
         at_work(ns, "web").await?;
         let scene = governed(ns, web).await?;
@@ -89,7 +88,7 @@ fn a_scaled_objects_minimum_is_raised_and_put_back_and_its_autoscaler_left_alone
         is_handed_over(scene, "scaledobjects", "minReplicaCount", 3).await?;
         let written = written_by_belay(ns, "horizontalpodautoscalers", "minReplicas")?;
         ensure!(written.is_empty(), "{written:?}");
-        ns.eventually("the operator has put the autoscaler's minimum back", SOON, async || {
+        ns.eventually("KEDA has restored the autoscaler's minimum", SOON, async || {
             let autoscaler = ns.get("horizontalpodautoscaler", "keda-hpa-web").await?;
             ensure!(autoscaler["spec"]["minReplicas"] == 3, "{}", autoscaler["spec"]);
             Ok(())
@@ -98,7 +97,7 @@ fn a_scaled_objects_minimum_is_raised_and_put_back_and_its_autoscaler_left_alone
     });
 }
 
-/// Protects a workload, and begins to count.
+/// Protects a workload and starts measuring its availability.
 async fn governed(ns: &Namespace, web: Workload) -> anyhow::Result<Scene<'_>> {
     ns.apply(&policy("web", "handover: Scale")).await?;
     protected(ns, "web").await?;

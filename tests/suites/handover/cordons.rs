@@ -1,4 +1,4 @@
-//! A surge is for an eviction: a cordon that ends, or an evictor that pauses, does not end it.
+//! A surge continues if the node is uncordoned or the eviction client pauses.
 
 use std::time::Duration;
 
@@ -20,14 +20,14 @@ fn an_uncordon_in_mid_surge_does_not_end_it() {
         let drain = ns.drain(&node, &[]).await?;
         let record = scene.surged().await?;
         let since = record["since"].clone();
-        // Whoever drained gives up, as Cluster Autoscaler does after two minutes.
+        // The client gives up, as Cluster Autoscaler does after two minutes.
         drain.kill();
         drain.exit(SOON).await?;
         ns.uncordon(&node).await?;
-        // Longer than the stand-in takes, so that everything is ready to go on and nobody asks.
-        ns.throughout("the surge stands", Duration::from_secs(15), async || {
+        // Wait longer than the surge pod takes to start, so that it is ready while no client requests an eviction.
+        ns.throughout("the surge continues", Duration::from_secs(15), async || {
             let record = scene.surged().await?;
-            ensure!(record["since"] == since, "it began anew: {record}");
+            ensure!(record["since"] == since, "the surge restarted: {record}");
             let replicas = scene.web.deployment().await?.spec.replicas;
             ensure!(replicas == Some(4), "{replicas:?} replicas");
             Ok(())
@@ -37,7 +37,7 @@ fn an_uncordon_in_mid_surge_does_not_end_it() {
             let hold = hold_of(ns, victim).await?;
             ensure!(hold["spec"]["deadline"].is_string(), "{hold}");
         }
-        // And comes again.
+        // The client retries.
         let exit = ns.drain(&node, &["--timeout=120s"]).await?.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
         for victim in &scene.pods {

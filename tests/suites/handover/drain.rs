@@ -1,5 +1,5 @@
-//! A drain of a workload with three replicas: a stand-in comes first, whoever has to go, goes, and the number of replicas
-//! is what it was.
+//! Drains with `handover: Scale`. A surge pod starts first, the drained pods are removed, and the replica count is
+//! restored.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ fn one_of_three_pods_is_replaced_before_it_goes_and_the_scale_back_takes_it() {
         let scene = Scene::set(spread(web(ns, 3).ready_after(Duration::from_secs(3))), SCALE).await?;
         ns.nodes(1).await?;
         let node = scene.pods.first().context("no pod")?.node.clone();
-        let [victim] = scene.on(&[&node])[..] else { anyhow::bail!("not one pod on {node}") };
+        let [victim] = scene.on(&[&node])[..] else { anyhow::bail!("expected exactly one pod on {node}") };
         let victim = victim.clone();
         let drain = ns.drain(&node, &["--timeout=120s"]).await?;
         let refusal = drain.line("admission webhook", SOON).await?;
@@ -38,7 +38,7 @@ fn one_of_three_pods_is_replaced_before_it_goes_and_the_scale_back_takes_it() {
         for reason in ["EvictionHeld", "EvictionReleased"] {
             let told = events_with(ns, "web", &[reason]).await?;
             let count = told.iter().filter(|event| event.starts_with(reason)).count();
-            ensure!(count == 1, "{reason} was told {count} times: {told:#?}");
+            ensure!(count == 1, "{reason} was emitted {count} times: {told:#?}");
         }
         scene.ensure_served().await
     });
@@ -157,11 +157,11 @@ fn a_stand_in_counts_only_after_min_ready_seconds() {
         let exit = drain.exit(SOON).await?;
         ensure!(exit.success(), "{exit}");
         let now = scene.at_rest().await?;
-        let asked = leaving.as_ref().and_then(|victim| asked_to_go(&victim.pod)).context("the victim never left")?;
-        let ready = ready_since(&now[0].pod).context("the stand-in is not ready")?;
+        let asked = leaving.as_ref().and_then(|victim| asked_to_go(&victim.pod)).context("the pod was not deleted")?;
+        let ready = ready_since(&now[0].pod).context("the surge pod is not ready")?;
         let served = asked.duration_since(ready);
-        // Both are in whole seconds.
-        ensure!(served.as_secs() >= 8, "the victim went {served:#} after its stand-in was ready: {asked}, {ready}");
+        // Both timestamps have a resolution of one second.
+        ensure!(served.as_secs() >= 8, "the pod was deleted {served:#} after the surge pod was ready: {asked}, {ready}");
         scene.ensure_served().await
     });
 }

@@ -1,4 +1,4 @@
-//! Real evictors beside Belay: what each asks, and what it makes of a refusal.
+//! How real eviction clients request evictions and handle denials.
 
 use std::time::Duration;
 
@@ -12,16 +12,16 @@ use crate::handover::stage::handover;
 use crate::handover::surge::PATIENCE;
 use crate::support::hold_in_phase;
 
-/// A taint that no pod tolerates and that says nothing about its node's end.
+/// A taint that no pod tolerates and that is not a node removal signal.
 const TAINT: &str = "example.com/retired";
 
-/// How often the descheduler looks: often, for a test.
+/// The descheduler's interval, shortened for the test.
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// How long a stand-in takes: longer than an evictor waits before it asks again.
+/// Startup time of a replacement pod. It is longer than the clients' retry intervals.
 const SLOW: Duration = Duration::from_secs(8);
 
-/// Every pod of the beginning was handed over, asked about by this user, refused at first, and let go.
+/// Checks that each original pod was handed over, and that `user` requested its eviction and was denied at first.
 async fn ensure_kept(scene: &Scene<'_>, user: &str) -> anyhow::Result<Vec<Asked>> {
     for victim in &scene.pods {
         let hold = hold_in_phase(scene.ns, victim, "Completed").await?;
@@ -32,7 +32,7 @@ async fn ensure_kept(scene: &Scene<'_>, user: &str) -> anyhow::Result<Vec<Asked>
     ensure!(asked.iter().all(|asked| asked.user == user && asked.deleted.is_none()), "{asked:#?}");
     for victim in &scene.pods {
         let of_victim = asked.iter().find(|asked| asked.pod == victim.name);
-        let of_victim = of_victim.with_context(|| format!("nobody asked about {}", victim.name))?;
+        let of_victim = of_victim.with_context(|| format!("no eviction was requested for {}", victim.name))?;
         ensure!(of_victim.answers.first().is_some_and(|(_, code)| *code == 429), "{of_victim:?}");
     }
     Ok(asked)
@@ -63,7 +63,7 @@ fn the_descheduler_comes_again_at_its_next_look() {
         ns.kubectl(["taint", "node", &node, &format!("{TAINT}=:NoSchedule")]).ok().await?;
         let descheduler = Descheduler::start(ns, TAINT, INTERVAL).await?;
         let now = ns
-            .eventually("the descheduler has had its way", PATIENCE, async || {
+            .eventually("the descheduler has moved all pods", PATIENCE, async || {
                 descheduler.log()?;
                 let pods = scene.web.pods().await?;
                 ensure!(pods.len() == 3 && pods.iter().all(|pod| pod.ready && pod.node != node), "{pods:?}");
@@ -74,9 +74,9 @@ fn the_descheduler_comes_again_at_its_next_look() {
         scene.ensure_moved(&now, &[&node])?;
         let asked = ensure_kept(&scene, &Descheduler::user()).await?;
         let log = descheduler.log()?;
-        ensure!(log.contains("belay: holding"), "its log does not say why it was refused:\n{log}");
-        let (least, _) = asked[0].asked_again_after().context("it did not ask again")?;
-        ensure!(least.as_secs_f64() >= INTERVAL.as_secs_f64() - 1.0, "it asked again after {least:#}");
+        ensure!(log.contains("belay: holding"), "the descheduler's log does not contain the denial:\n{log}");
+        let (least, _) = asked[0].asked_again_after().context("the descheduler did not retry")?;
+        ensure!(least.as_secs_f64() >= INTERVAL.as_secs_f64() - 1.0, "the descheduler retried after {least:#}");
         descheduler.stop().await;
         scene.ensure_served().await
     });

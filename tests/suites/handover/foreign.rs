@@ -1,4 +1,4 @@
-//! Somebody else sets the number of replicas while a surge is on: answered once, and not fought over.
+//! Another client sets the replica count during a surge. Belay raises it again once, and gives up the second time.
 
 use std::time::Duration;
 
@@ -12,16 +12,16 @@ use crate::handover::stage::handover;
 use crate::handover::surge::{self, PATIENCE, written_by_belay};
 use crate::support::{SOON, events, hold_of};
 
-/// How long a stand-in takes: long enough for somebody to come in between.
+/// Startup time of a surge pod. It leaves time for another client to intervene.
 const SLOW: Duration = Duration::from_secs(12);
 
-/// A workload in mid-surge: one of its three pods is being drained, and its stand-in is not there yet.
+/// A workload during a surge. One of its three pods is being drained, and the surge pod is not ready yet.
 struct Surging<'a> {
     scene: Scene<'a>,
     victim: PodInfo,
     drain: Running,
     record: Value,
-    /// What the user keeps in a file, with three replicas.
+    /// The user's manifest, which specifies three replicas.
     file: String,
 }
 
@@ -42,7 +42,7 @@ impl<'a> Surging<'a> {
         Ok(Self { scene, victim, drain, record, file })
     }
 
-    /// Waits until the number was raised once more, to this.
+    /// Waits until Belay has raised the replica count again, to `replicas`.
     async fn renewed(&self, replicas: i32) -> anyhow::Result<()> {
         let ns = self.scene.ns;
         ns.eventually("the surge is renewed", PATIENCE, async || {
@@ -80,7 +80,7 @@ fn who_resets_the_replicas_twice_has_the_last_word() {
         ns.apply(&surging.file).await?;
         surging.renewed(4).await?;
         ns.apply(&surging.file).await?;
-        ns.eventually("the hold says who won, and the record is gone", SOON, async || {
+        ns.eventually("the hold is Reverted and the surge record is removed", SOON, async || {
             let hold = hold_of(ns, &surging.victim).await?;
             ensure!(hold["status"]["outcome"] == "Reverted", "{}", hold["status"]);
             surge::none(ns, "deployment", "web").await

@@ -1,4 +1,4 @@
-//! Belay goes in mid-surge: what it raised is put back before it is gone.
+//! Uninstalling Belay during a surge restores the values that it raised.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use crate::handover::stage::values;
 use crate::handover::surge::{self, PATIENCE};
 use crate::support::{SOON, evict, policy, protected};
 
-/// What Belay writes on a pod is recorded there.
+/// The annotation in which Belay records what it wrote to a pod.
 const MANAGED: &str = "belay.dev/managed";
 
-/// What a ReplicaSet's scale-down reads.
+/// The annotation that orders pods in a ReplicaSet scale-down.
 const COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 
 #[test]
@@ -25,7 +25,7 @@ fn an_uninstallation_in_mid_surge_puts_every_number_back() {
         let other = cluster.namespace("leaving-keda").await?;
         let keda = Keda::play(&other).await?;
         let belay = cluster.install_belay(values()).await?;
-        // No stand-in ever comes, so both surges stand for as long as nobody ends them.
+        // The surge pods cannot be scheduled, so both surges last until the uninstall ends them.
         let (plain, governed) = (surging(ns).await?, surging(&other).await?);
         keda.scaled_object("web", 2, 8).await?;
         let victims = [begin(ns, &plain).await?, begin(&other, &governed).await?];
@@ -34,7 +34,7 @@ fn an_uninstallation_in_mid_surge_puts_every_number_back() {
         let record = surge::begun(&other, "scaledobjects", "web").await?;
         ensure!(record["original"] == 2, "{record}");
         for (ns, victim) in [(ns, &victims[0]), (&other, &victims[1])] {
-            ns.eventually("the victim is marked", SOON, async || {
+            ns.eventually("the held pod is annotated", SOON, async || {
                 let pod = ns.pod_info(&victim.name).await?.pod;
                 ensure!(pod.annotations().contains_key(COST) && pod.annotations().contains_key(MANAGED));
                 Ok(())
@@ -43,7 +43,7 @@ fn an_uninstallation_in_mid_surge_puts_every_number_back() {
         }
 
         belay.uninstall().await?;
-        ns.eventually("everything is as it was", PATIENCE, async || {
+        ns.eventually("everything is restored", PATIENCE, async || {
             surge::none(ns, "deployment", "web").await?;
             surge::none(&other, "scaledobjects", "web").await?;
             let object = other.get("scaledobjects", "web").await?;
@@ -61,7 +61,7 @@ fn an_uninstallation_in_mid_surge_puts_every_number_back() {
     });
 }
 
-/// Two pods on one node, and no room for a third elsewhere.
+/// Creates a protected workload with two pods on the namespace's only node.
 async fn surging(ns: &Namespace) -> anyhow::Result<Workload> {
     ns.nodes(1).await?;
     let web = web(ns, 2).ready_after(Duration::from_secs(1)).create().await?;
@@ -71,7 +71,7 @@ async fn surging(ns: &Namespace) -> anyhow::Result<Workload> {
     Ok(web)
 }
 
-/// Asks for an eviction that is held.
+/// Cordons a pod's node and requests its eviction, which must be held.
 async fn begin(ns: &Namespace, web: &Workload) -> anyhow::Result<PodInfo> {
     let victim = web.pods().await?.swap_remove(0);
     ns.cordon(&victim.node).await?;

@@ -1,4 +1,4 @@
-//! Handovers that begin by themselves, when a node is seen to be about to go, and signals that begin none.
+//! Which node removal signals start a handover without an eviction request.
 
 use std::time::Duration;
 
@@ -14,17 +14,17 @@ use crate::handover::stage::{STABILITY, handover};
 use crate::handover::surge::{up_and_back, written_by_belay};
 use crate::support::{SOON, hold_of, holds, policy, protected, restarts};
 
-/// Cluster Autoscaler's taint of a node that it may take later, and does not schedule to if it need not.
+/// Cluster Autoscaler's `PreferNoSchedule` taint for a node that it may remove later.
 const SOFT: &str = "DeletionCandidateOfClusterAutoscaler";
 
-/// Cluster Autoscaler's taint of a node that it is about to take.
+/// Cluster Autoscaler's taint for a node that it is about to remove.
 const HARD: &str = "ToBeDeletedByClusterAutoscaler";
 
 async fn taint(ns: &Namespace, node: &str, taint: &str) -> anyhow::Result<()> {
     ns.kubectl(["taint", "node", node, taint, "--overwrite"]).ok().await.map(drop)
 }
 
-/// A protected single pod that is to be restarted when its node is about to go.
+/// Creates a single-replica workload that Belay restarts when its node is being removed.
 async fn restarted(ns: &Namespace) -> anyhow::Result<(Workload, PodInfo)> {
     ns.nodes(1).await?;
     let web = web(ns, 1).ready_after(Duration::from_secs(2)).create().await?;
@@ -36,11 +36,11 @@ async fn restarted(ns: &Namespace) -> anyhow::Result<(Workload, PodInfo)> {
     Ok((web, pod))
 }
 
-/// Waits until the pod has moved off its node by one restart that nobody asked for.
+/// Waits until one restart has moved the pod off its node without an eviction request.
 async fn moved(ns: &Namespace, web: &Workload, victim: &PodInfo) -> anyhow::Result<()> {
     let hold = handed_over(ns, victim).await?;
     ensure!(hold["spec"]["trigger"] == "Doom", "{}", hold["spec"]);
-    ensure!(hold["spec"]["evictor"].as_str().unwrap_or_default().is_empty(), "nobody asked: {}", hold["spec"]);
+    ensure!(hold["spec"]["evictor"].as_str().unwrap_or_default().is_empty(), "unexpected evictor: {}", hold["spec"]);
     let now = web.only_pod().await?;
     ensure!(now.node != victim.node && now.uid != victim.uid, "{now:?}");
     ensure!(restarts(ns, "web").await? == 1 && holds(ns).await?.len() == 1);
@@ -75,7 +75,7 @@ fn a_cordon_alone_moves_three_pods_one_after_the_other() {
         ns.cordon(&node).await?;
         let record = scene.surged().await?;
         ensure!(record["base"] == 3 && record["floor"] == 3, "{record}");
-        ns.eventually("each pod has a hold that nobody asked for", SOON, async || {
+        ns.eventually("each pod has a hold with trigger Doom", SOON, async || {
             for victim in &scene.pods {
                 let hold = hold_of(ns, victim).await?;
                 ensure!(hold["spec"]["trigger"] == "Doom", "{}", hold["spec"]);
@@ -83,7 +83,7 @@ fn a_cordon_alone_moves_three_pods_one_after_the_other() {
             Ok(())
         })
         .await?;
-        // Nobody asks for any of them: each goes with a replica less, and another stand-in comes for the next.
+        // No client evicts the pods. A scale-down removes each one, and a new surge starts for the next.
         let now = scene.at_rest().await?;
         scene.ensure_moved(&now, &[&node])?;
         let written = written_by_belay(ns, "deployments", "replicas")?;
@@ -97,7 +97,7 @@ fn five_toggles_of_the_soft_taint_start_nothing() {
     handover("doom-soft", async |ns: &Namespace| {
         let (web, pod) = restarted(ns).await?;
         let generation = web.deployment().await?.metadata.generation;
-        // Each stays for longer than a signal has to last: it is the kind of the signal that starts nothing.
+        // Each taint outlasts `signalStability`, so only its kind can prevent a handover.
         for _ in 0..5 {
             taint(ns, &pod.node, &format!("{SOFT}=1:PreferNoSchedule")).await?;
             untouched(ns, &web, &pod, generation, STABILITY + Duration::from_secs(1)).await?;
@@ -116,8 +116,8 @@ fn a_signal_that_is_gone_before_it_is_stable_starts_nothing() {
         let own = nodes.get(&pod.node).await?.spec.and_then(|spec| spec.taints).unwrap_or_default();
         let signal = Taint { key: HARD.to_owned(), effect: "NoSchedule".to_owned(), ..Taint::default() };
         let with_signal = [own.clone(), vec![signal]].concat();
-        // Together they last longer than a signal has to; none of them does. No kubectl runs while one stands: on a busy
-        // machine that takes seconds.
+        // Each signal is shorter than `signalStability`, but their sum is longer. Patch the node directly, because
+        // kubectl can take seconds on a loaded machine.
         for taints in [&with_signal, &own].repeat(13) {
             let patch = Patch::Merge(json!({ "spec": { "taints": taints } }));
             nodes.patch(&pod.node, &PatchParams::default(), &patch).await?;
@@ -127,7 +127,7 @@ fn a_signal_that_is_gone_before_it_is_stable_starts_nothing() {
     });
 }
 
-/// Nothing happens to the workload for that long.
+/// Checks that the workload does not change for the given duration.
 async fn untouched(
     ns: &Namespace,
     web: &Workload,
@@ -135,8 +135,8 @@ async fn untouched(
     generation: Option<i64>,
     during: Duration,
 ) -> anyhow::Result<()> {
-    ns.throughout("nothing is done", during, async || {
-        ensure!(holds(ns).await?.is_empty(), "a hold was made");
+    ns.throughout("the workload is unchanged", during, async || {
+        ensure!(holds(ns).await?.is_empty(), "a hold was created");
         ensure!(web.deployment().await?.metadata.generation == generation, "the Deployment was changed");
         ensure!(web.only_pod().await?.uid == pod.uid, "the pod was replaced");
         Ok(())
@@ -150,12 +150,12 @@ fn the_taint_of_a_node_that_is_about_to_be_taken_starts_a_handover() {
         let (web, victim) = restarted(ns).await?;
         taint(ns, &victim.node, &format!("{HARD}=1:NoSchedule")).await?;
         moved(ns, &web, &victim).await?;
-        // The signal ends, and comes again: its node has nothing of this workload any more.
+        // Remove the taint and add it again. The workload no longer has a pod on the node.
         taint(ns, &victim.node, &format!("{HARD}-")).await?;
         taint(ns, &victim.node, &format!("{HARD}=1:NoSchedule")).await?;
         let now = web.only_pod().await?;
         let generation = web.deployment().await?.metadata.generation;
-        ns.throughout("the next pod stays", STABILITY + Duration::from_secs(2), async || {
+        ns.throughout("the replacement pod keeps running", STABILITY + Duration::from_secs(2), async || {
             ensure!(web.deployment().await?.metadata.generation == generation, "the Deployment was changed");
             ensure!(web.only_pod().await?.uid == now.uid, "the pod was replaced");
             Ok(())
@@ -174,8 +174,8 @@ fn a_workload_whose_policy_waits_for_evictions_is_left_alone_by_a_cordon() {
         ns.nodes(1).await?;
         let generation = scene.web.deployment().await?.metadata.generation;
         ns.cordon(&node).await?;
-        ns.throughout("nothing is done", STABILITY + Duration::from_secs(2), async || {
-            ensure!(holds(ns).await?.is_empty(), "a hold was made");
+        ns.throughout("the workload is unchanged", STABILITY + Duration::from_secs(2), async || {
+            ensure!(holds(ns).await?.is_empty(), "a hold was created");
             ensure!(scene.web.deployment().await?.metadata.generation == generation, "the Deployment was changed");
             Ok(())
         })

@@ -1,5 +1,5 @@
-//! The chart's admission policies: what Belay keeps on objects is changed by nobody else, Belay changes nothing else, and
-//! everything that Belay and others do with those objects goes on as without them.
+//! The chart's admission policies. Only Belay can change its records, Belay can change nothing else, and normal
+//! operations on those objects still work.
 
 use std::time::Duration;
 
@@ -14,14 +14,14 @@ use crate::handover::stage::values;
 use crate::handover::surge::{self, PATIENCE};
 use crate::support::{SOON, hold_in_phase, protected_web, restarts};
 
-/// The user that the controller is to the API server.
+/// The controller's user name.
 const CONTROLLER: &str = "system:serviceaccount:belay-system:belay-controller";
 
-/// What the API server begins the refusal with, before the policy's own words.
+/// The prefix that the API server puts before the policy's message.
 const RECORDS: &str = "ValidatingAdmissionPolicy 'belay-records'";
 const LIMITS: &str = "ValidatingAdmissionPolicy 'belay-limits'";
 
-/// Everything on, the policies too.
+/// Returns chart values that enable all features and the admission policies.
 fn everything() -> anyhow::Result<Value> {
     let mut all = values();
     merge(&mut all, &busy_support::values()?);
@@ -29,11 +29,11 @@ fn everything() -> anyhow::Result<Value> {
     Ok(all)
 }
 
-/// What kubectl said to a command that has to be refused with these words.
+/// Runs kubectl and checks that it fails with output that contains all of `words`.
 async fn refused(ns: &Namespace, args: &[&str], words: &[&str]) -> anyhow::Result<()> {
     let exit = ns.kubectl(args).output().await?;
     let said = exit.to_string();
-    ensure!(!exit.success(), "{args:?} passed");
+    ensure!(!exit.success(), "{args:?} was allowed");
     for word in words {
         ensure!(said.contains(word), "{args:?}: `{word}` is not in: {said}");
     }
@@ -76,11 +76,11 @@ fn only_belay_writes_its_records_and_belay_writes_nothing_else() {
     });
 }
 
-/// Policies take effect some moments after they were written, and Kubernetes has nothing to say against their expressions.
+/// Waits until the policies take effect, and checks that their expressions have no type-checking warnings.
 async fn policies_are_in_force(ns: &Namespace) -> anyhow::Result<()> {
     ns.nodes(1).await?;
     busy_support::worker(ns, "marked", "none", "nothing").await?;
-    ns.eventually("a forged record is refused", SOON, async || {
+    ns.eventually("a forged record is denied", SOON, async || {
         refused(ns, &["annotate", "--dry-run=server", "pod", "marked", "belay.dev/managed={}"], &[RECORDS]).await
     })
     .await?;
@@ -108,7 +108,7 @@ async fn a_busy_pod_is_told_and_its_record_is_left_alone(ns: &Namespace) -> anyh
     let both = ["annotate", "pod", "busy", "belay.dev/managed-", "belay.dev/busy-since-"];
     refused(ns, &both, &["belay.dev/managed, belay.dev/busy-since"]).await?;
     refused(ns, &["label", "pod", "busy", "belay.dev/busy-"], &["only Belay writes the label belay.dev/busy"]).await?;
-    // Hints of other systems are anybody's, and so is everything else.
+    // Any client can change other systems' annotations and unrelated metadata.
     passes(ns, &["annotate", "--overwrite", "pod", "busy", "karpenter.sh/do-not-disrupt=false", "example.com/x=y"])
         .await?;
     passes(ns, &["label", "pod", "busy", "example.com/x=y"]).await
@@ -125,7 +125,7 @@ async fn a_restart_goes_through_and_releases_go_on(ns: &Namespace) -> anyhow::Re
     let exit = ns.drain(&victim.node, &["--timeout=120s"]).await?.exit(PATIENCE).await?;
     ensure!(exit.success(), "{exit}");
     hold_in_phase(ns, &victim, "Completed").await?;
-    ensure!(restarts(ns, "solo").await? == 1, "not one restart");
+    ensure!(restarts(ns, "solo").await? == 1, "expected exactly one restart");
 
     let record = "only Belay writes the annotation belay.dev/handovers";
     refused(ns, &["annotate", "deployment", "solo", "belay.dev/handovers-"], &[RECORDS, record]).await?;
@@ -134,7 +134,7 @@ async fn a_restart_goes_through_and_releases_go_on(ns: &Namespace) -> anyhow::Re
     passes(ns, &["scale", "deployment", "solo", "--replicas=2"]).await?;
     passes(ns, &["scale", "deployment", "solo", "--replicas=1"]).await?;
     passes(ns, &["rollout", "restart", "deployment", "solo"]).await?;
-    // It brings the annotations of the first ReplicaSet back, which has no record of the handover.
+    // The rollback restores the first ReplicaSet's annotations, which have no handover record.
     passes(ns, &["rollout", "undo", "deployment", "solo", "--to-revision=1"]).await?;
     ensure!(restarts(ns, "solo").await? == 0, "the old annotations are not back");
     solo.available(PATIENCE).await.map(drop)
@@ -156,17 +156,17 @@ async fn a_surge_goes_through(ns: &Namespace, governor: &str) -> anyhow::Result<
     let drain = ns.drain(&node, &["--timeout=180s"]).await?;
     let record = surge::begun(ns, governor, "web").await?;
     ensure!(record["original"] == 2, "{record}");
-    // Of whatever is there by now, none or another.
+    // The write is denied whether or not the record still exists.
     let forged = ["annotate", "--overwrite", governor, "web", "belay.dev/surge={}"];
     refused(ns, &forged, &[RECORDS, "only Belay writes the annotation belay.dev/surge"]).await?;
     let exit = drain.exit(PATIENCE).await?;
     ensure!(exit.success(), "{exit}");
-    ns.eventually("the number is what it was", PATIENCE, async || surge::none(ns, governor, "web").await).await?;
+    ns.eventually("the surge has ended", PATIENCE, async || surge::none(ns, governor, "web").await).await?;
     let now = scene.at_rest().await?;
     scene.ensure_moved(&now, &[&node])
 }
 
-/// KEDA gives the autoscaler that it makes its ScaledObject's annotations, whatever they are.
+/// Checks that KEDA can copy all annotations from a ScaledObject to its HorizontalPodAutoscaler.
 async fn a_copy_of_keda_passes(ns: &Namespace) -> anyhow::Result<()> {
     ns.apply(
         "apiVersion: keda.sh/v1alpha1\nkind: ScaledObject\nmetadata: {name: web}\nspec:\n  scaleTargetRef: {name: none}\n  \
@@ -186,7 +186,7 @@ async fn a_copy_of_keda_passes(ns: &Namespace) -> anyhow::Result<()> {
     a_copy_is_no_way_to_a_record(ns, uid).await
 }
 
-/// Whoever makes an object look like a copy of KEDA's, or takes that look from one, gets no record on it that counts.
+/// Checks that adding or removing a ScaledObject owner reference does not allow forging a record.
 async fn a_copy_is_no_way_to_a_record(ns: &Namespace, uid: &str) -> anyhow::Result<()> {
     ns.apply(
         "apiVersion: autoscaling/v2\nkind: HorizontalPodAutoscaler\nmetadata: {name: own}\nspec:\n  maxReplicas: 6\n  \
@@ -205,14 +205,14 @@ async fn a_copy_is_no_way_to_a_record(ns: &Namespace, uid: &str) -> anyhow::Resu
         ("pod/busy", json!({ "ownerReferences": owner(false), "labels": { "belay.dev/busy": null } })),
         ("deployment/web", json!({ "ownerReferences": owner(true), "annotations": surge })),
         ("horizontalpodautoscaler/own", json!({ "ownerReferences": owner(false), "annotations": surge })),
-        // The copy's record, which means nothing, would become one.
+        // Without the owner reference, Belay would stop ignoring the copied record.
         ("horizontalpodautoscaler/keda-hpa-web", json!({ "ownerReferences": null })),
     ];
     for (object, metadata) in &forged {
         let patch = json!({ "metadata": metadata }).to_string();
         refused(ns, &["patch", object, "--type=merge", "--patch", &patch], &[RECORDS]).await?;
     }
-    // Nor by the way that is meant for status.
+    // The status subresource is protected too.
     for object in ["pod/busy", "deployment/web", "horizontalpodautoscaler/own"] {
         let patch = json!({ "metadata": { "annotations": { "belay.dev/surge": "{}" } } }).to_string();
         refused(ns, &["patch", object, "--subresource=status", "--type=merge", "--patch", &patch], &[RECORDS]).await?;
@@ -220,7 +220,7 @@ async fn a_copy_is_no_way_to_a_record(ns: &Namespace, uid: &str) -> anyhow::Resu
     Ok(())
 }
 
-/// A dry run of a patch by the controller's account, and nothing but a patch: it may not read all that it may write.
+/// Sends a dry-run patch as the controller. It sends no GET, because the controller cannot read all that it can patch.
 async fn patched(ns: &Namespace, resource: &str, name: &str, body: String) -> kube::Result<()> {
     let group = match resource {
         "pod" => "api/v1",
@@ -235,12 +235,12 @@ async fn patched(ns: &Namespace, resource: &str, name: &str, body: String) -> ku
     ns.client().request::<Value>(request.map_err(kube::Error::HttpError)?).await.map(drop)
 }
 
-/// The Deployment is in the second namespace.
+/// Checks which patches the controller is allowed to send. The Deployment is in the namespace `released`.
 async fn the_controller_can_do_no_more_than_it_does(ns: &Namespace, released: &Namespace) -> anyhow::Result<()> {
     let place = |resource: &str| if resource == "deployment" { released } else { ns };
-    let restart = "not change what they run";
-    let spec = "how many replicas there are";
-    let own = "annotations of its own on workloads";
+    let restart = "only the belay.dev/restart annotation in the pod template";
+    let spec = "only the replica count in the spec";
+    let own = "only belay.dev/ annotations and the belay.dev/surge label";
     let patch = |patch: &Value| patch.to_string();
     let image =
         patch(&json!({ "spec": { "template": { "spec": { "containers": [{ "name": "web", "image": "x" }] } } } }));
@@ -273,7 +273,7 @@ async fn the_controller_can_do_no_more_than_it_does(ns: &Namespace, released: &N
             "pod",
             "busy",
             patch(&json!({ "spec": { "containers": [{ "name": "main", "image": "x" }] } })),
-            "of pods nothing of spec",
+            "no field in the spec of a pod",
         ),
     ];
     let container = ns.pod_info("busy").await?.pod.spec.map(|spec| spec.containers[0].name.clone()).unwrap_or_default();

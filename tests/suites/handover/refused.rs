@@ -1,4 +1,4 @@
-//! Workloads that cannot be handed over by more replicas: said beforehand, and said when it comes to it.
+//! Cases in which a drain adds no replicas, and how Belay reports them.
 
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ fn a_dry_run_of_a_drain_adds_no_replica_and_says_what_would_happen() {
         let generation = scene.web.deployment().await?.metadata.generation;
         let exit = ns.drain(&node, &["--dry-run=server"]).await?.exit(SOON).await?;
         ensure!(exit.success() && exit.text().contains("would be held"), "{exit}");
-        ns.throughout("nothing came of it", Duration::from_secs(3), async || {
+        ns.throughout("the dry run has no effect", Duration::from_secs(3), async || {
             ensure!(holds(ns).await?.is_empty(), "a hold was recorded");
             ensure!(scene.web.deployment().await?.metadata.generation == generation, "the Deployment changed");
             Ok(())

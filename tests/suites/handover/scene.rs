@@ -1,4 +1,4 @@
-//! A workload under load whose pods are counted, and what became of it.
+//! A test fixture for a workload under load, with checks of its availability and pod placement.
 
 use std::collections::BTreeSet;
 
@@ -11,15 +11,15 @@ use serde_json::{Value, json};
 use crate::handover::surge::{self, PATIENCE};
 use crate::support::{SOON, hold_in_phase, policy, protected};
 
-/// Seconds that pods serve on after they were asked to go, while endpoints catch up on a machine that is busy.
+/// Seconds that a terminating pod keeps serving, so that endpoints can catch up on a loaded machine.
 const PRE_STOP: i64 = 4;
 
-/// Web servers that serve on while they terminate, for as long as endpoints may take to tell.
+/// Returns a builder for web servers that keep serving after termination starts, until endpoints are updated.
 pub(crate) fn web(ns: &Namespace, replicas: i32) -> Web<'_> {
     ns.web("web").replicas(replicas).pre_stop(PRE_STOP)
 }
 
-/// At most one more pod on a node than on any other, so that each has one as long as there are enough.
+/// Spreads the pods evenly across nodes.
 pub(crate) fn spread(web: Web<'_>) -> Web<'_> {
     let labels = json!({ "matchLabels": { "app": "web" } });
     let constraint = json!([{
@@ -27,7 +27,7 @@ pub(crate) fn spread(web: Web<'_>) -> Web<'_> {
         "topologyKey": "kubernetes.io/hostname",
         "whenUnsatisfiable": "DoNotSchedule",
         "labelSelector": labels,
-        // Other nodes of the cluster are no place for these pods, and a node that is drained is none either.
+        // Exclude other tests' nodes and drained nodes from the skew calculation.
         "nodeAffinityPolicy": "Honor",
         "nodeTaintsPolicy": "Honor",
     }]);
@@ -42,14 +42,14 @@ pub(crate) fn spread(web: Web<'_>) -> Web<'_> {
 pub(crate) struct Scene<'a> {
     pub(crate) ns: &'a Namespace,
     pub(crate) web: Workload,
-    /// Its pods at the beginning.
+    /// The original pods.
     pub(crate) pods: Vec<PodInfo>,
     pub(crate) load: Load,
     pub(crate) availability: Availability,
 }
 
 impl<'a> Scene<'a> {
-    /// Creates the Deployment, protects it by a policy with these lines, and begins to count.
+    /// Creates the Deployment and a policy with `policy_spec`, and starts measuring availability.
     pub(crate) async fn set(web: Web<'a>, policy_spec: &str) -> anyhow::Result<Self> {
         let ns = web.namespace();
         let web = web.create().await?;
@@ -59,7 +59,7 @@ impl<'a> Scene<'a> {
         Self::of(ns, web).await
     }
 
-    /// Begins to count the pods of a Deployment that is there and protected.
+    /// Starts measuring the availability of an existing, protected Deployment.
     pub(crate) async fn of(ns: &'a Namespace, web: Workload) -> anyhow::Result<Self> {
         let pods = web.pods().await?;
         ensure!(pods.iter().all(|pod| pod.ready && !pod.terminating), "{pods:?}");
@@ -69,21 +69,21 @@ impl<'a> Scene<'a> {
         Ok(Self { ns, web, pods, load, availability })
     }
 
-    /// Its pods of the beginning on these nodes.
+    /// Returns the original pods on the given nodes.
     pub(crate) fn on(&self, nodes: &[&str]) -> Vec<&PodInfo> {
         self.pods.iter().filter(|pod| nodes.contains(&&*pod.node)).collect()
     }
 
-    /// Waits until the surge is written, and answers its record.
+    /// Waits for a surge and returns its record.
     pub(crate) async fn surged(&self) -> anyhow::Result<Value> {
         surge::begun(self.ns, "deployment", "web").await
     }
 
-    /// Waits until no surge is left, the number is what it was, and every replica is available; answers the pods.
+    /// Waits until the surge has ended and the original number of replicas is available. Returns the pods.
     pub(crate) async fn at_rest(&self) -> anyhow::Result<Vec<PodInfo>> {
         let wanted = self.pods.len();
         self.ns
-            .eventually("the surge has ended and the workload is at rest", PATIENCE, async || {
+            .eventually("the surge has ended and all replicas are available", PATIENCE, async || {
                 surge::none(self.ns, "deployment", "web").await?;
                 let deployment = self.web.complete().await?;
                 let replicas = deployment.spec.replicas.unwrap_or(1);
@@ -98,7 +98,7 @@ impl<'a> Scene<'a> {
             .await
     }
 
-    /// Has kubectl drain a node, with this option for how long; answers the pods once all is at rest and they have moved.
+    /// Drains a node with the given `--timeout` flag, waits until its pods have moved, and returns the current pods.
     pub(crate) async fn drained(&self, node: &str, timeout: &str) -> anyhow::Result<Vec<PodInfo>> {
         let exit = self.ns.drain(node, &[timeout]).await?.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
@@ -107,21 +107,20 @@ impl<'a> Scene<'a> {
         Ok(now)
     }
 
-    /// The drained nodes are empty of pods; every pod of the beginning that was elsewhere is still there, and the others
-    /// are as many as had to go.
+    /// Checks that no pods remain on the drained nodes, and that all original pods on other nodes still exist.
     pub(crate) fn ensure_moved(&self, now: &[PodInfo], drained: &[&str]) -> anyhow::Result<()> {
         let uids = |pods: &[PodInfo]| pods.iter().map(|pod| pod.uid.clone()).collect::<BTreeSet<_>>();
         let (before, after) = (uids(&self.pods), uids(now));
         let stayed: BTreeSet<String> =
             self.pods.iter().filter(|pod| !drained.contains(&&*pod.node)).map(|pod| pod.uid.clone()).collect();
         let kept: BTreeSet<String> = before.intersection(&after).cloned().collect();
-        ensure!(kept == stayed, "of {:?}, not those that should stay did: {now:?}", self.pods);
+        ensure!(kept == stayed, "the wrong pods were replaced; before: {:?}, after: {now:?}", self.pods);
         let left = now.iter().find(|pod| drained.contains(&&*pod.node));
         ensure!(left.is_none(), "{left:?} is on a drained node");
         Ok(())
     }
 
-    /// No request failed, and never were fewer pods available than there were at the beginning.
+    /// Checks that no request failed and that the number of available pods never dropped below the original number.
     pub(crate) async fn ensure_served(self) -> anyhow::Result<()> {
         self.availability.ensure_never_fewer_than(self.pods.len())?;
         let served = self.load.stop().await;
@@ -130,15 +129,15 @@ impl<'a> Scene<'a> {
     }
 }
 
-/// The node that all pods of a list are on.
+/// Returns the node that all of the pods run on.
 pub(crate) fn only_node(pods: &[PodInfo]) -> anyhow::Result<String> {
     let nodes: BTreeSet<&str> = pods.iter().map(|pod| pod.node.as_str()).collect();
     let node = nodes.first().context("no pods")?;
-    ensure!(nodes.len() == 1, "they are on {nodes:?}");
+    ensure!(nodes.len() == 1, "expected pods on one node, found {nodes:?}");
     Ok((*node).to_owned())
 }
 
-/// The eviction of this pod was held until its handover was complete; answers the hold.
+/// Waits until the pod's hold completes with outcome `HandedOver`, and returns the hold.
 pub(crate) async fn handed_over(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<Value> {
     let hold = hold_in_phase(ns, victim, "Completed").await?;
     ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");

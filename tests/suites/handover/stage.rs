@@ -1,4 +1,4 @@
-//! The stage of these tests: one Belay for all of them.
+//! The Belay installation that the handover tests share.
 
 use std::time::Duration;
 
@@ -6,19 +6,18 @@ use belay_e2e::keda;
 use belay_e2e::world::{Cluster, Namespace, test_on};
 use serde_json::{Value, json};
 
-/// How long a signal has to last in these tests, for a handover to begin by it: long enough for several looks at what must
-/// not begin before.
+/// `signalStability` in these tests. It is long enough to check several times that no handover starts early.
 pub(crate) const STABILITY: Duration = Duration::from_secs(6);
 
-/// The chart's values for these tests.
+/// Returns the chart values for these tests.
 pub(crate) fn values() -> Value {
     json!({ "evictionHold": { "doom": { "signalStability": format!("{}s", STABILITY.as_secs()) } } })
 }
 
-/// A test in a namespace of its own, with the Belay that all of them share.
+/// Runs a test in its own namespace with the shared Belay installation.
 pub(crate) fn handover(name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>) {
     test_on(&Cluster::shared("handover"), name, async |ns: &Namespace| {
-        // Belay finds a kind half a minute after its definition, where it was there before it.
+        // Create the CRD first. A running Belay takes up to 30 seconds to discover a new kind.
         keda::define(ns.cluster()).await?;
         ns.cluster().belay_with(values()).await?;
         body(ns).await

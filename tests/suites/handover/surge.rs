@@ -1,4 +1,4 @@
-//! Words for surges: the record on the object whose number is raised, and the numbers that were written.
+//! Helpers that read surge records and the replica counts that Belay wrote.
 
 use std::time::Duration;
 
@@ -6,23 +6,23 @@ use anyhow::{Context as _, ensure};
 use belay_e2e::world::Namespace;
 use serde_json::Value;
 
-/// For a drain of several pods one after the other: kubectl asks again every five seconds.
+/// Timeout for draining several pods in turn. kubectl retries every five seconds.
 pub(crate) const PATIENCE: Duration = Duration::from_mins(2);
 
-/// Where the record of a surge stands.
+/// The annotation that stores the surge record.
 const RECORD: &str = "belay.dev/surge";
 
-/// How the names of Belay's users begin.
+/// The prefix of Belay's user names.
 const BELAY: &str = "system:serviceaccount:belay-system:";
 
-/// The record of the surge on an object.
+/// Returns an object's surge record.
 pub(crate) async fn record(ns: &Namespace, resource: &str, name: &str) -> anyhow::Result<Option<Value>> {
     let object = ns.get(resource, name).await?;
     let text = object["metadata"]["annotations"][RECORD].as_str();
-    text.map(|text| serde_json::from_str(text).with_context(|| format!("no record: {text}"))).transpose()
+    text.map(|text| serde_json::from_str(text).with_context(|| format!("invalid surge record: {text}"))).transpose()
 }
 
-/// Waits until the surge is written on an object, and answers its record.
+/// Waits until an object has a surge record, and returns it.
 pub(crate) async fn begun(ns: &Namespace, resource: &str, name: &str) -> anyhow::Result<Value> {
     ns.eventually(&format!("a surge of {resource}/{name}"), PATIENCE, async || {
         record(ns, resource, name).await?.context("there is no record")
@@ -30,23 +30,22 @@ pub(crate) async fn begun(ns: &Namespace, resource: &str, name: &str) -> anyhow:
     .await
 }
 
-/// # Errors
-/// While there is a record.
+/// Fails if the object has a surge record.
 pub(crate) async fn none(ns: &Namespace, resource: &str, name: &str) -> anyhow::Result<()> {
     let record = record(ns, resource, name).await?;
-    ensure!(record.is_none(), "the record of a surge stands on {resource}/{name}: {record:?}");
+    ensure!(record.is_none(), "{resource}/{name} still has a surge record: {record:?}");
     Ok(())
 }
 
-/// The numbers that Belay changed objects of a resource in this namespace to, oldest first; `field` is that of the spec. A
-/// number that was taken away is null. A write that leaves the number as it is does not count.
+/// Returns the values that Belay wrote to a spec field of a resource in this namespace, oldest first. A removed field
+/// is null. Writes that do not change the value are omitted.
 pub(crate) fn written_by_belay(ns: &Namespace, resource: &str, field: &str) -> anyhow::Result<Vec<Value>> {
     let scale = format!("{resource}/scale");
     let mut writes = ns.cluster().writes_by("")?;
     writes.retain(|write| write.namespace == ns.name() && write.code < 300 && !write.dry_run);
     writes.retain(|write| write.resource == resource || write.resource == scale);
-    // Each object has one number, and there is one object of a kind in these tests. Writes are merge patches and whole
-    // objects, and those that say nothing of the number leave it.
+    // These tests have one object per kind. Writes are merge patches or full objects, and a write that omits the field
+    // is treated as not changing it.
     let numbers =
         writes.iter().filter_map(|write| Some((write.user.starts_with(BELAY), write.body["spec"].get(field)?)));
     let mut now = &Value::Null;
@@ -60,7 +59,7 @@ pub(crate) fn written_by_belay(ns: &Namespace, resource: &str, field: &str) -> a
     Ok(changes)
 }
 
-/// The numbers of a surge by one pod from this number of replicas and back.
+/// Returns the replica counts that a surge of one pod writes.
 pub(crate) fn up_and_back(replicas: i64) -> [i64; 2] {
     [replicas + 1, replicas]
 }

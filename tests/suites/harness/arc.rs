@@ -1,4 +1,4 @@
-//! The played Actions Runner Controller: what tests of runners take for granted.
+//! The simulated Actions Runner Controller.
 
 use std::time::Duration;
 
@@ -59,7 +59,7 @@ fn a_deleted_runner_goes_at_once_when_it_is_idle_and_only_after_its_job_when_it_
         let set = arc.set("linux", &json!({})).await?;
         let names = arc.runners(&set, 2, SOON).await?;
         let [idle, busy] = names.as_slice() else { anyhow::bail!("{names:?}") };
-        // Nothing in the cluster tells of this job.
+        // No object in the cluster shows this job.
         arc.start_job(busy)?;
         for name in [idle, busy] {
             arc.api().delete(name, &DeleteParams::default()).await?;
@@ -71,8 +71,8 @@ fn a_deleted_runner_goes_at_once_when_it_is_idle_and_only_after_its_job_when_it_
         };
         ns.eventually("the idle runner to be gone", SOON, async || gone(idle).await).await?;
         ensure!(arc.start_job(idle).is_err(), "a runner that is gone got a job");
-        ns.throughout("the busy runner works on", Duration::from_secs(2), async || {
-            ensure!(!ns.pod_info(busy).await?.terminating, "its pod was asked to go");
+        ns.throughout("the busy runner keeps running", Duration::from_secs(2), async || {
+            ensure!(!ns.pod_info(busy).await?.terminating, "its pod is terminating");
             Ok(())
         })
         .await?;
@@ -94,7 +94,7 @@ fn an_evicted_runner_loses_its_job_and_gets_another_pod_of_its_name() {
         let before = ns.pod_info(name).await?;
         arc.assign(name, Listener::New).await?;
         ns.api::<Pod>().evict(name, &EvictParams::default()).await?;
-        ns.eventually("another pod of its name", SOON, async || {
+        ns.eventually("a new pod with the same name", SOON, async || {
             let now = ns.pod_info(name).await?;
             ensure!(now.uid != before.uid && now.ready, "{} is not Ready", now.uid);
             Ok(())
@@ -102,7 +102,7 @@ fn an_evicted_runner_loses_its_job_and_gets_another_pod_of_its_name() {
         .await?;
         ensure!(arc.lost().len() == 1, "{:?}", arc.lost());
         let status = arc.runner(name).await?.context("no runner")?.data["status"].clone();
-        ensure!(status["jobId"].is_string(), "the status still tells of the former pod's job: {status}");
+        ensure!(status["jobId"].is_string(), "the status should still show the old pod's job: {status}");
         Ok(())
     });
 }

@@ -1,4 +1,4 @@
-//! Autoscalers: the real controller keeps bounds, and the played operator of KEDA makes it keep those of a ScaledObject.
+//! The simulated KEDA operator passes a ScaledObject's bounds to the real HorizontalPodAutoscaler controller.
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ fn a_workload_gets_the_replicas_that_its_scaled_object_asks_for_at_least() {
                 Ok(())
             })
             .await?;
-            // Without metrics it knows no reason to take one away.
+            // Without metrics, the autoscaler never scales down.
             has(expected).await?;
         }
         Ok(())

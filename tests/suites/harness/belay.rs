@@ -1,4 +1,4 @@
-//! The real Belay, installed by its chart: what the tests of its behaviour start from.
+//! Installing the real Belay from its chart, which the other suites depend on.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Pods that come to an end: by themselves, and as hooks that Helm waits for.
+//! Pods that exit, including Helm hooks.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -56,7 +56,7 @@ fn a_container_that_is_restarted_after_its_end_runs_on() {
             Ok(())
         })
         .await?;
-        ns.throughout("it runs on", Duration::from_secs(2), async || {
+        ns.throughout("the container keeps running", Duration::from_secs(2), async || {
             let info = ns.pod_info("worker").await?;
             ensure!(info.restarts() == 1 && info.ready, "{:?}", info.pod.status);
             Ok(())
@@ -101,7 +101,7 @@ fn helm_waits_for_the_end_of_a_hooks_program_and_fails_with_it() {
     });
 }
 
-/// Runs Helm on a chart of one Job, which is a hook before the uninstallation and runs this script.
+/// Runs Helm with a chart whose only object is a `pre-delete` Job that runs `script`.
 async fn helm(ns: &Namespace, release: &str, script: &str, verb: &[&str]) -> anyhow::Result<Exit> {
     let mut args = [verb, &[release, "--namespace", ns.name(), "--wait", "--timeout=60s"]].concat();
     let chart;

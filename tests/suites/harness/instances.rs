@@ -1,4 +1,4 @@
-//! Whole instances: side by side, killed, and gone without a trace.
+//! Control planes run concurrently, survive component restarts, and leave nothing behind.
 
 use std::io::{BufRead as _, BufReader};
 use std::panic::AssertUnwindSafe;
@@ -14,7 +14,7 @@ use kube::Api;
 
 const SOON: Duration = Duration::from_secs(30);
 
-/// What `owner_of_a_cluster` writes before the facts that its killer needs.
+/// Marks the output line in which `owner_of_a_cluster` lists its resources.
 const FACTS: &str = "facts: ";
 
 #[test]
@@ -64,7 +64,7 @@ fn nothing_outlives_an_owner_that_is_killed() {
     let facts = output
         .lines()
         .find_map(|line| line.ok()?.split_once(FACTS).map(|(_, facts)| facts.to_owned()))
-        .expect("the owner told no facts");
+        .expect("the owner did not list its resources");
     let remains = Remains::parse(&facts).expect(&facts);
     assert_eq!(remains.processes.len(), 5, "four components and a pod's program");
     for process in &remains.processes {
@@ -78,7 +78,7 @@ fn nothing_outlives_an_owner_that_is_killed() {
         .unwrap();
 }
 
-/// Not a test: the process that `nothing_outlives_an_owner_that_is_killed` kills.
+/// Runs the process that `cluster_is_cleaned_up_when_owner_is_killed` kills. This is not a test.
 #[test]
 #[ignore = "run by another test, which kills it"]
 fn owner_of_a_cluster() {
@@ -132,7 +132,7 @@ fn options_reach_every_program() {
     assert!(version.contains(r#""emulationMinor": "35""#), "{version}");
 }
 
-/// What there is of a cluster on this machine.
+/// The address range, directory and processes that a cluster uses on this machine.
 struct Remains {
     octet: u8,
     folder: PathBuf,
@@ -162,7 +162,7 @@ impl Remains {
 
     fn ensure_gone(&self) -> anyhow::Result<()> {
         for process in &self.processes {
-            // A killed process whose new parent has not collected it yet holds nothing any more.
+            // A zombie process holds no resources.
             let state = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
             let state = state.rsplit_once(')').map(|(_, rest)| rest.trim_start().chars().next());
             ensure!(matches!(state, None | Some(Some('Z'))), "the process {process} still runs");

@@ -1,4 +1,4 @@
-//! Simulated nodes, drains, and an API server that goes and comes.
+//! Simulated nodes, drains, and API server restarts.
 
 use std::time::{Duration, Instant};
 
@@ -75,7 +75,7 @@ fn pods_go_on_and_nodes_are_followed_through_a_restart_of_the_api_server() {
     let cluster = world::Cluster::start(world::Options::default()).unwrap();
     world::test_on(&cluster, "restart", async |ns: &Namespace| {
         ns.nodes(2).await?;
-        // One of the pods is deleted at the end, and endpoints follow only after it has begun to go.
+        // The test deletes a pod at the end, and endpoints are updated only after its termination starts.
         let web = ns.web("web").pre_stop(3).create().await?;
         web.available(SOON).await?;
         let load = ns.load("web", 50).await?;

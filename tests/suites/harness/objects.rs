@@ -6,7 +6,7 @@ use kube::api::{ApiResource, DynamicObject, Patch, PatchParams, PostParams};
 use kube::core::GroupVersionKind;
 use serde_json::{Value, json};
 
-/// Each definition, and an object with everything of it that a rule reads.
+/// The CRD manifest, group, version and kind of each resource that a busy rule reads.
 const SHAPES: [(&str, &str, &str, &str); 4] = [
     (include_str!("../../fixtures/crds/actions.github.com.yaml"), "actions.github.com", "v1alpha1", "EphemeralRunner"),
     (include_str!("../../fixtures/crds/agones.dev.yaml"), "agones.dev", "v1", "GameServer"),
@@ -18,7 +18,7 @@ const SHAPES: [(&str, &str, &str, &str); 4] = [
 fn definitions_keep_the_fields_that_tell_what_a_pod_is_doing() {
     super::test("shapes", async |ns: &Namespace| {
         for (definitions, group, version, kind) in SHAPES {
-            // Twice at once: several tests of one run do so.
+            // Apply the CRDs twice concurrently, as parallel tests do.
             let (one, two) = tokio::join!(ns.cluster().crds(definitions), ns.cluster().crds(definitions));
             one.and(two)?;
             let api = ns.custom(&ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind)));
@@ -47,7 +47,7 @@ fn definitions_keep_the_fields_that_tell_what_a_pod_is_doing() {
     });
 }
 
-/// A spec, a status, and whether the status has a subresource of its own.
+/// Returns a sample spec and status for a kind, and whether it has a status subresource.
 fn shape(kind: &str) -> (Value, Value, bool) {
     match kind {
         "EphemeralRunner" => (
@@ -74,7 +74,7 @@ fn writes_to_pods_are_told_by_namespace() {
     super::test("writes", async |ns: &Namespace| {
         ns.apply("{apiVersion: v1, kind: ServiceAccount, metadata: {name: other}}").await?;
         ns.pod(json!({ "metadata": { "name": "one" } })).await?;
-        // Nobody of Belay's is here.
+        // Belay is not installed, so impersonate a service account in its namespace.
         let account = "system:serviceaccount:belay-system:somebody";
         let groups = ["--as-group=system:masters", "--as-group=system:serviceaccounts"];
         let label = |dry_run: &'static str| {

@@ -1,4 +1,4 @@
-//! Pods that run a program of this machine: what it is told, what it may do, how it is stopped.
+//! Pods that run a local program: their environment, permissions, probes and termination.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 const SOON: Duration = Duration::from_secs(30);
 
-/// The shell as an image: its arguments are a script.
+/// Registers the shell as the image `shell`.
 fn play_shell(ns: &Namespace) -> anyhow::Result<()> {
     let program = Program {
         path: which("sh").context("no sh")?,
@@ -44,7 +44,7 @@ async fn wait_for_phase(ns: &Namespace, name: &str, wanted: &str) -> anyhow::Res
     .await
 }
 
-/// Runs a pod whose program writes its process id and sleeps; returns what it wrote.
+/// Runs a pod that prints its process ID and sleeps. Returns the pod's log.
 pub(crate) async fn run_a_sleeper(ns: &Namespace) -> anyhow::Result<String> {
     play_shell(ns)?;
     let spec =
@@ -173,7 +173,7 @@ fn a_program_is_ready_while_its_probe_says_so_and_restarted_when_it_is_killed() 
     super::test("probed", async |ns: &Namespace| {
         ns.nodes(1).await?;
         play_shell(ns)?;
-        // A real server with a health endpoint that is always at hand.
+        // etcd is a real server with a health endpoint, and it is always installed.
         let etcd = ns.cluster().programs().etcd.display().to_string();
         let script = format!(
             "echo pid $$$$; exec {etcd} --unsafe-no-fsync --log-level=error --data-dir=/data \
@@ -210,9 +210,9 @@ fn a_program_is_ready_while_its_probe_says_so_and_restarted_when_it_is_killed() 
         let log = ns.cluster().pod_log(ns.name(), "etcd")?;
         let process = log.lines().find_map(|line| line.strip_prefix("pid ")).context("no process id")?.to_owned();
         signal("STOP", &process)?;
-        ns.eventually("etcd that does not answer to be unready", SOON, async || is(false, 0).await).await?;
+        ns.eventually("the stopped etcd to be unready", SOON, async || is(false, 0).await).await?;
         signal("CONT", &process)?;
-        ns.eventually("etcd that answers to be Ready again", SOON, async || is(true, 0).await).await?;
+        ns.eventually("the resumed etcd to be Ready again", SOON, async || is(true, 0).await).await?;
 
         ns.cluster().kill_pod(ns.name(), "etcd")?;
         ns.eventually("etcd to be restarted and Ready", SOON, async || is(true, 1).await).await?;
@@ -247,7 +247,7 @@ fn a_program_that_fails_its_liveness_probe_is_asked_to_stop_and_restarted() {
             .await?;
         let last = container.last_state.and_then(|last| last.terminated).context("no last state")?;
         ensure!(last.message.clone().unwrap_or_default().contains("liveness probe failed"), "{last:?}");
-        ensure!(ns.cluster().pod_log(ns.name(), "dead")?.contains("asked"), "it was killed unasked");
+        ensure!(ns.cluster().pod_log(ns.name(), "dead")?.contains("asked"), "the program did not receive SIGTERM");
         Ok(())
     });
 }
@@ -278,7 +278,7 @@ fn a_program_is_asked_to_stop_and_killed_only_after_its_grace_period() {
             let took = began.elapsed().as_secs_f64();
             ensure!((least..most).contains(&took), "{name} was gone after {took:.1} s");
             let log = ns.cluster().pod_log(ns.name(), name)?;
-            ensure!(log.contains("asked"), "{name} was not asked: {log}");
+            ensure!(log.contains("asked"), "{name} did not receive SIGTERM: {log}");
         }
         Ok(())
     });
@@ -296,7 +296,7 @@ fn a_mounted_config_map_is_awaited_and_followed() {
                              "volumeMounts": [{ "name": "settings", "mountPath": "/etc/settings" }] }],
         });
         create_pod(ns, "follower", spec).await?;
-        ns.eventually("the pod to say what it lacks", SOON, async || {
+        ns.eventually("the pod to report the missing ConfigMap", SOON, async || {
             let (phase, container) = status_of(ns, "follower").await?;
             ensure!(phase == "Pending", "it is {phase}");
             let waiting = container.state.and_then(|state| state.waiting).context("it does not wait")?;

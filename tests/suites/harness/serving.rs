@@ -1,4 +1,4 @@
-//! Pods that serve, and a load that counts what they do not.
+//! Pods that serve HTTP, and the load generator that counts failed requests.
 
 use std::time::Duration;
 
@@ -63,9 +63,9 @@ fn deleting_the_only_pod_is_counted_as_failures() {
         load.ok(20, SOON).await?;
 
         let served = load.stop().await;
-        ensure!(served.no_endpoint > 0, "while no pod was Ready there was nothing to choose: {served}");
-        ensure!(served.longest_gap >= outage, "as long as the new pod took: {served}");
-        ensure!(served.longest_gap < outage + Duration::from_secs(3), "and not much longer: {served}");
+        ensure!(served.no_endpoint > 0, "expected requests without an endpoint: {served}");
+        ensure!(served.longest_gap >= outage, "the gap is shorter than the pod's startup: {served}");
+        ensure!(served.longest_gap < outage + Duration::from_secs(3), "the gap is too long: {served}");
         let (first, last) = served.first_failure.zip(served.last_failure).context("no time of a failure")?;
         ensure!(last > first, "{served}");
         Ok(())
@@ -137,7 +137,7 @@ fn a_readiness_that_another_controller_took_away_is_put_back() {
         );
         let pods = ns.api::<Pod>();
         let written = pods.patch_status(&pod.name, &PatchParams::default(), &unready).await?;
-        ensure!(!PodInfo::from(written).ready, "the API server did not take it away");
+        ensure!(!PodInfo::from(written).ready, "the pod is still Ready after the patch");
         ns.eventually("the pod to be Ready again", SOON, async || web.only_pod().await).await?;
         Ok(())
     });

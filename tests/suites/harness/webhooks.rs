@@ -1,4 +1,4 @@
-//! Webhooks registered by Service, as on any cluster: the API server reaches them through the played network.
+//! The API server reaches webhooks that are registered by Service through the simulated network.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 const SOON: Duration = Duration::from_secs(30);
 
-/// A webhook server that refuses everything and counts the calls.
+/// A webhook server that denies every request and counts the calls.
 struct Hook {
     calls: Arc<AtomicUsize>,
     server: Webhook,

@@ -1,4 +1,4 @@
-//! To `kubectl apply` the hooks of a chart are objects like any other.
+//! Installing a rendered chart. `kubectl apply` treats Helm hooks as ordinary objects.
 
 use anyhow::ensure;
 use belay_e2e::world::{Belay, Namespace, test_alone};
@@ -59,7 +59,7 @@ fn kustomize_installs_belay_and_the_deletion_of_an_application_of_argo_cd_stops_
         job_succeeds(ns, "cleanup").await?;
         belay_works(ns).await?;
 
-        // Argo CD marks what it has applied, and makes the Job of a `pre-delete` hook only at a deletion.
+        // Argo CD annotates the objects that it applies, and creates a `pre-delete` hook's Job only on deletion.
         let mark = "argocd.argoproj.io/tracking-id=belay:apps/Deployment:belay-system/belay-controller";
         kubectl(ns, &["annotate", "deployment/belay-controller", mark]).ok().await?;
         let of_cleanup = "--selector=app.kubernetes.io/component=cleanup";

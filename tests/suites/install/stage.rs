@@ -1,4 +1,4 @@
-//! The words of these tests.
+//! Helpers for the installation tests.
 
 use std::time::Duration;
 
@@ -8,21 +8,21 @@ use belay_e2e::world::{Belay, Namespace};
 
 use crate::support::{SOON, protected_web};
 
-/// For a Job that fails four times, with Kubernetes' pauses in between, on a machine that is busy.
+/// Timeout for a Job that fails four times with backoff, on a loaded machine.
 pub(crate) const PATIENCE: Duration = Duration::from_mins(4);
 
 pub(crate) const SYSTEM: &str = "--namespace=belay-system";
 
-/// kubectl in Belay's namespace.
+/// Returns a kubectl command for Belay's namespace.
 pub(crate) fn kubectl(ns: &Namespace, args: &[&str]) -> Tool {
     ns.cluster().kubectl([&[SYSTEM], args].concat())
 }
 
-/// A protected pod is handed over in its drain.
+/// Checks that a drain of a protected pod is held and then succeeds.
 pub(crate) async fn belay_works(ns: &Namespace) -> anyhow::Result<()> {
     let belay = Belay::of(ns.cluster());
     belay.whole(PATIENCE).await?;
-    ns.eventually("evictions come to the webhook", SOON, async || belay.run(["probe"]).await?.ok().await).await?;
+    ns.eventually("evictions reach the webhook", SOON, async || belay.run(["probe"]).await?.ok().await).await?;
     ns.nodes(2).await?;
     let (_, victim) = protected_web(ns.web("web"), "").await?;
     let exit = ns.drain(&victim.node, &["--pod-selector=app=web"]).await?.exit(SOON).await?;
@@ -30,7 +30,7 @@ pub(crate) async fn belay_works(ns: &Namespace) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Nobody is asked about evictions or pods, and no controller runs.
+/// Waits until the webhook configurations and the controller pods are gone.
 pub(crate) async fn belay_is_stopped(ns: &Namespace) -> anyhow::Result<()> {
     ns.eventually("Belay is stopped", PATIENCE, async || {
         let kinds = "validatingwebhookconfigurations,mutatingwebhookconfigurations";
@@ -42,7 +42,7 @@ pub(crate) async fn belay_is_stopped(ns: &Namespace) -> anyhow::Result<()> {
     .await
 }
 
-/// Waits until every Job of this component has succeeded; there must be one.
+/// Waits until every Job of a component has succeeded. Fails if there is none.
 pub(crate) async fn job_succeeds(ns: &Namespace, component: &str) -> anyhow::Result<()> {
     let selector = format!("--selector=app.kubernetes.io/component={component}");
     kubectl(ns, &["wait", "jobs", &selector, "--for=condition=Complete", "--timeout=100s"]).ok().await.map(drop)

@@ -1,4 +1,4 @@
-//! An uninstallation that is killed or refused leaves a working Belay or none.
+//! A killed or denied uninstall leaves Belay either fully working or fully stopped.
 
 use anyhow::ensure;
 use belay_e2e::tools::Tool;
@@ -11,7 +11,7 @@ use crate::support::{SOON, evict};
 
 const REFUSAL: &str = "every change needs a ticket";
 
-/// A policy refuses every update of this resource, as seen by this dry run.
+/// Creates a policy that denies updates of a resource, and waits until it denies `dry_run`.
 async fn refuse(ns: &Namespace, (group, resource): (&str, &str), dry_run: impl Fn() -> Tool) -> anyhow::Result<()> {
     let rule = json!({"apiGroups": [group], "apiVersions": ["v1"], "operations": ["UPDATE"], "resources": [resource]});
     let of_controllers = "request.userInfo.username.startsWith('system:serviceaccount:kube-system:')";
@@ -35,7 +35,7 @@ async fn refuse(ns: &Namespace, (group, resource): (&str, &str), dry_run: impl F
 
 async fn refused_uninstallation(ns: &Namespace, words: &str) -> anyhow::Result<()> {
     let exit = ns.cluster().helm(["uninstall", "belay", SYSTEM]).start().await?.exit(PATIENCE).await?;
-    // Helm would print the Job's log, which it asks a kubelet for.
+    // Read the logs directly. Helm would have to fetch the Job's log from a kubelet.
     let logs = Belay::of(ns.cluster()).logs();
     ensure!(!exit.success() && logs.contains(REFUSAL) && logs.contains(words), "{exit}\n{logs}");
     Ok(())
@@ -54,7 +54,7 @@ fn where_a_pod_cannot_be_cleaned_nothing_is_held_any_more_and_a_rollback_brings_
         ns.ready("worker", SOON).await?;
         told(ns, "worker", WORKING, &[]).await?;
         refuse(ns, ("", "pods"), || ns.kubectl(["annotate", "pod/worker", "a=b", "--dry-run=server"])).await?;
-        refused_uninstallation(ns, "Belay is stopped and holds nothing").await?;
+        refused_uninstallation(ns, "Belay is stopped and no longer denies evictions").await?;
         belay_is_stopped(ns).await?;
         ensure!(evict(ns, "worker").await?.is_none(), "it is held");
 
@@ -70,7 +70,7 @@ fn where_the_controller_may_not_be_stopped_belay_goes_on_working() {
         ns.cluster().install_belay(json!({})).await?;
         let scale = || kubectl(ns, &["scale", "deployment/belay-controller", "--replicas=0", "--dry-run=server"]);
         refuse(ns, ("apps", "deployments/scale"), scale).await?;
-        refused_uninstallation(ns, "nothing was changed, and Belay goes on working").await?;
+        refused_uninstallation(ns, "nothing was changed, and Belay is still running").await?;
         belay_works(ns).await
     });
 }
@@ -80,12 +80,12 @@ fn a_killed_uninstallation_holds_nothing_and_after_the_next_one_belay_can_have_a
     test_alone("killed", async |ns: &Namespace| {
         let belay = ns.cluster().install_belay(json!({})).await?;
         let helm = ns.cluster().helm(["uninstall", "belay", SYSTEM]).start().await?;
-        ns.eventually("its Job is made", SOON, async || {
+        ns.eventually("the cleanup Job is created", SOON, async || {
             ensure!(kubectl(ns, &["get", "jobs", "--output=name"]).ok().await?.contains("cleanup"));
             Ok(())
         })
         .await?;
-        // It is killed with its handle.
+        // Dropping the handle kills Helm.
         drop(helm);
         belay_is_stopped(ns).await?;
         belay.uninstall().await?;

@@ -1,5 +1,5 @@
-//! What Karpenter takes nodes for. It reads deletion costs back as what it costs to disrupt a pod, so a careless value
-//! makes a full node look empty, and Karpenter deletes it without asking where its pods can go.
+//! Karpenter reads deletion costs as the cost of disrupting a pod. A very low value makes a full node look empty, and
+//! Karpenter then deletes the node without checking whether its pods fit elsewhere.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::karpenter::values::{COST, annotate, ensure_ranked_but, is_belays};
 
 const NODES: usize = 3;
 
-/// Karpenter may take nodes as soon as it sees a reason.
+/// A `consolidateAfter` that lets Karpenter remove nodes immediately.
 const AT_ONCE: Duration = Duration::ZERO;
 
 #[test]
@@ -27,9 +27,9 @@ fn karpenter_takes_a_full_node_for_empty_whose_pods_carry_the_lowest_cost() {
         }
         scene.pool.consolidate(Consolidation::WhenEmpty, AT_ONCE).await?;
         let decisions = ns
-            .eventually("a decision of Karpenter's", PATIENCE, async || {
+            .eventually("a disruption decision from Karpenter", PATIENCE, async || {
                 let decisions = karpenter.decisions()?;
-                ensure!(!decisions.is_empty(), "it has taken none");
+                ensure!(!decisions.is_empty(), "no decisions yet");
                 Ok(decisions)
             })
             .await?;
@@ -48,20 +48,20 @@ fn beside_belay_karpenter_takes_only_nodes_that_are_empty_and_none_that_it_would
         let (with, without) = tokio::try_join!(Scene::set(ns, NODES), Scene::set(&plain, NODES))?;
         cluster.install_belay(on(ns, NEVER)).await?;
         let order = ns
-            .eventually("the pods of one pool to carry Belay's values", PATIENCE, async || {
-                ensure!(with.pods().await?.iter().all(is_belays), "some do not");
+            .eventually("the pods of one pool to have Belay's deletion costs", PATIENCE, async || {
+                ensure!(with.pods().await?.iter().all(is_belays), "some pods lack Belay's deletion cost");
                 ensure_ranked_but(&with.pods().await?, &[])
             })
             .await?;
 
-        // Underutilized first: that all nodes are looked at shows only there.
+        // Start with the underutilized policy. Only its metrics show that Karpenter evaluates all nodes.
         for policy in [Consolidation::WhenEmptyOrUnderutilized, Consolidation::WhenEmpty] {
             for scene in [&with, &without] {
                 scene.pool.consolidate(policy, AT_ONCE).await?;
             }
             looked_twice(ns, &karpenter, policy).await?;
             let decisions = karpenter.decisions()?;
-            ensure!(decisions.is_empty(), "of full nodes, {policy}: {decisions:?}");
+            ensure!(decisions.is_empty(), "Karpenter disrupted full nodes with {policy}: {decisions:?}");
         }
 
         let by = of_each(&with, &order[0]).await?;
@@ -74,7 +74,7 @@ fn beside_belay_karpenter_takes_only_nodes_that_are_empty_and_none_that_it_would
         }
         let decisions = karpenter.decisions()?;
         let evicted = Evicted::read(&with, &without)?;
-        println!("a scale-down by the pods of one of {NODES} nodes, and what Karpenter evicted to remove it:");
+        println!("pods that Karpenter evicted to remove one of {NODES} nodes after a scale-down:");
         println!("without Belay: {} pods; with Belay: {}", evicted.without, evicted.with);
         let empty =
             |nodes: &[String]| Decision { reason: "Empty".into(), pods: 0, replacements: 0, nodes: nodes.into() };
@@ -82,14 +82,14 @@ fn beside_belay_karpenter_takes_only_nodes_that_are_empty_and_none_that_it_would
             decisions.into_iter().partition(|decision| decision.nodes.iter().any(|node| order.contains(node)));
         ensure!(ours == [empty(&order[..1])], "with Belay: {ours:?}");
         ensure!(evicted.with == 0, "with Belay: {} pods", evicted.with);
-        // What it would have come to, for this to mean anything.
+        // Control: without Belay, Karpenter must evict pods to remove a node.
         let taken: usize = others.iter().map(|decision| decision.nodes.len()).sum();
         ensure!(taken == 1 && evicted.without > 0, "without Belay: {others:?}, {} pods", evicted.without);
         Ok(())
     });
 }
 
-/// Waits until Karpenter has looked at the nodes of both pools twice from now on: once may have begun before.
+/// Waits for two more evaluations of both pools by Karpenter. The first one may already have started.
 async fn looked_twice(ns: &Namespace, karpenter: &Karpenter, policy: Consolidation) -> anyhow::Result<()> {
     let reason = match policy {
         Consolidation::WhenEmpty => "reason=\"empty\"",
@@ -98,23 +98,23 @@ async fn looked_twice(ns: &Namespace, karpenter: &Karpenter, policy: Consolidati
     let looks = "karpenter_voluntary_disruption_decision_evaluation_duration_seconds_count";
     let before = karpenter.counted(looks, reason).await?;
     if policy == Consolidation::WhenEmptyOrUnderutilized {
-        ns.eventually("Karpenter to see nodes that it may take", PATIENCE, async || {
+        ns.eventually("Karpenter to report eligible nodes", PATIENCE, async || {
             let eligible = "karpenter_voluntary_disruption_eligible_nodes";
             let nodes = karpenter.counted(eligible, "reason=\"underutilized\"").await?;
-            ensure!(nodes as usize == 2 * NODES, "it sees {nodes}");
+            ensure!(nodes as usize == 2 * NODES, "{nodes} nodes are eligible");
             Ok(())
         })
         .await?;
     }
-    ns.eventually("Karpenter to have looked twice", PATIENCE, async || {
+    ns.eventually("two evaluations by Karpenter", PATIENCE, async || {
         let made = karpenter.counted(looks, reason).await? - before;
-        ensure!(made >= 2.0, "it has {made} times");
+        ensure!(made >= 2.0, "{made} evaluations so far");
         Ok(())
     })
     .await
 }
 
-/// How many pods of each Deployment are on a node.
+/// Counts each Deployment's pods on a node.
 async fn of_each(scene: &Scene<'_>, node: &str) -> anyhow::Result<[usize; 2]> {
     let pods = scene.pods_on(node).await?;
     Ok([0, 1].map(|index| {
@@ -123,7 +123,7 @@ async fn of_each(scene: &Scene<'_>, node: &str) -> anyhow::Result<[usize; 2]> {
     }))
 }
 
-/// How many pods Karpenter has evicted of each scene.
+/// The number of pods that Karpenter evicted with and without Belay.
 struct Evicted {
     with: usize,
     without: usize,

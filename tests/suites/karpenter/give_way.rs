@@ -1,5 +1,4 @@
-//! Two controllers that write the same annotation: Belay leaves it to Karpenter, says so, and is back when Karpenter has
-//! gone.
+//! If Karpenter also writes deletion costs, Belay pauses, reports the pause, and resumes after Karpenter stops.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,19 +14,19 @@ use crate::karpenter::scene::{PATIENCE, Scene, counted};
 use crate::karpenter::values::{cost, ensure_ranked_but, is_belays, record};
 use crate::karpenter::writes::{GATE, passes};
 
-/// Belay's values stand on all pods when this begins.
+/// Checks that Belay pauses and resumes. All pods must already have Belay's deletion costs.
 pub(crate) async fn belay_gives_way(scene: &Scene<'_>, belay: &Belay, period: Duration) -> anyhow::Result<()> {
     let ns = scene.ns;
     let karpenter = Karpenter::start(ns.cluster(), &[GATE]).await?;
     let left_alone = ns
-        .eventually("Belay to stand down for nodes", PATIENCE, async || {
+        .eventually("Belay to pause for nodes", PATIENCE, async || {
             let told = told(scene, "DeletionCostStoodDown").await?;
             let standing = standing_down(belay).await?;
-            ensure!(standing > 0 && told.len() == standing, "it does for {standing}, and says so of {told:?}");
+            ensure!(standing > 0 && told.len() == standing, "paused for {standing} nodes, with Events for {told:?}");
             Ok(told)
         })
         .await?;
-    // Karpenter leaves a pod that changed under its hands to its next look, a minute later: not all carry its value yet.
+    // After a conflict, Karpenter retries a pod a minute later, so some pods may not have its value yet.
     let foreign = ns
         .eventually("Belay to have given up all pods", PATIENCE, async || {
             let pods = scene.pods().await?;
@@ -36,31 +35,31 @@ pub(crate) async fn belay_gives_way(scene: &Scene<'_>, belay: &Belay, period: Du
             Ok(pods.iter().filter(|pod| cost(pod).is_some()).count())
         })
         .await?;
-    ensure!(foreign > 0, "no pod carries a value of Karpenter's");
-    // From now on Belay writes nothing, not even to a pod that is new.
+    ensure!(foreign > 0, "no pod has a deletion cost from Karpenter");
+    // From now on Belay writes nothing, even to new pods.
     passes(scene, belay, 2).await?;
     let before = ns.pod_writes()?.len();
     let fresh = replaced(scene, &left_alone).await?;
     passes(scene, belay, 2).await?;
     let writes = ns.pod_writes()?.split_off(before);
-    ensure!(writes.is_empty(), "while it stands down, Belay wrote {writes:?}");
+    ensure!(writes.is_empty(), "while paused, Belay wrote {writes:?}");
     let fresh = ns.pod_info(&fresh.name).await?;
-    ensure!(!is_belays(&fresh), "while it stands down, Belay gave {} the value {:?}", fresh.name, cost(&fresh));
+    ensure!(!is_belays(&fresh), "while paused, Belay gave {} the value {:?}", fresh.name, cost(&fresh));
     karpenter.stop().await;
-    ns.eventually("Belay to be back", PATIENCE + period, async || {
+    ns.eventually("Belay to resume", PATIENCE + period, async || {
         let standing = standing_down(belay).await?;
-        ensure!(standing == 0, "it stands down for {standing}");
+        ensure!(standing == 0, "still paused for {standing} nodes");
         let told = told(scene, "DeletionCostResumed").await?;
-        ensure!(left_alone.is_subset(&told), "it says so of {told:?} alone");
+        ensure!(left_alone.is_subset(&told), "only {told:?} have a DeletionCostResumed Event");
         Ok(())
     })
     .await?;
-    // What Karpenter left would go before anything that Belay writes on the same ReplicaSets' pods: that is for people to
-    // decide, and they take it off.
+    // Pods with Karpenter's leftover values would be deleted before those with Belay's. Belay does not remove these
+    // values, so remove them as a user would.
     scene.clear().await?;
-    ns.eventually("all pods to carry Belay's values", PATIENCE, async || {
+    ns.eventually("all pods to have Belay's deletion costs", PATIENCE, async || {
         let pods = scene.pods().await?;
-        ensure!(pods.iter().all(is_belays), "some do not");
+        ensure!(pods.iter().all(is_belays), "some pods lack Belay's deletion cost");
         ensure_ranked_but(&pods, &[])
     })
     .await
@@ -71,7 +70,7 @@ async fn standing_down(belay: &Belay) -> anyhow::Result<usize> {
     Ok(counted(belay, "belay_deletion_cost_stood_down", "kind=\"Node\"").await? as usize)
 }
 
-/// The nodes that Events with this reason are about.
+/// Returns the nodes that have an Event with this reason.
 async fn told(scene: &Scene<'_>, reason: &str) -> anyhow::Result<BTreeSet<String>> {
     let events: Api<Event> = Api::namespaced(scene.ns.cluster().client().clone(), "default");
     let events = events.list(&ListParams::default()).await?.items;
@@ -79,17 +78,17 @@ async fn told(scene: &Scene<'_>, reason: &str) -> anyhow::Result<BTreeSet<String
     Ok(about.filter_map(|event| event.involved_object.name).collect())
 }
 
-/// Deletes a pod on one of these nodes, and answers the one that comes in its place once it is Ready.
+/// Deletes a pod on one of the nodes, and returns its replacement once that is Ready.
 async fn replaced(scene: &Scene<'_>, nodes: &BTreeSet<String>) -> anyhow::Result<PodInfo> {
     let before = scene.pods().await?;
     let gone = before.iter().find(|pod| nodes.contains(&pod.node)).context("no pods on these nodes")?;
     scene.ns.api::<Pod>().delete(&gone.name, &DeleteParams::default()).await?;
     scene
         .ns
-        .eventually("a pod in the place of one that was deleted", PATIENCE, async || {
+        .eventually("a replacement for the deleted pod", PATIENCE, async || {
             let now = scene.pods().await?;
             let fresh = now.into_iter().find(|pod| before.iter().all(|known| known.uid != pod.uid));
-            let fresh = fresh.context("it is not there")?;
+            let fresh = fresh.context("no new pod yet")?;
             ensure!(fresh.ready && !fresh.node.is_empty(), "{} is not Ready", fresh.name);
             Ok(fresh)
         })

@@ -1,4 +1,4 @@
-//! `belay plan` on a cluster of Karpenter's: what it says is carried out by hand, and comes true.
+//! Runs `belay plan` on a Karpenter cluster, executes the plan manually, and checks the result.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -17,10 +17,10 @@ use crate::karpenter::scene::{PATIENCE, PODS_PER_NODE, Scene, cluster};
 
 const NODES: usize = 4;
 
-/// Somebody who may read what a plan is made of, and nothing else.
+/// A user who can read only the inputs of a plan.
 const READER: &str = "reader";
 
-/// What a plan is made of, by API group.
+/// The resources that a plan reads, by API group.
 const READ: [(&str, &[&str]); 9] = [
     ("", &["pods/proxy", "configmaps"]),
     ("", &["nodes", "pods", "namespaces", "persistentvolumeclaims", "persistentvolumes", "events", "limitranges"]),
@@ -36,7 +36,7 @@ const READ: [(&str, &[&str]); 9] = [
     ),
 ];
 
-/// The program as kubectl's plugin.
+/// The binary, installed as a kubectl plugin.
 struct Plugin<'a> {
     cluster: &'a Cluster,
     folder: PathBuf,
@@ -58,7 +58,7 @@ impl<'a> Plugin<'a> {
         Ok(exit)
     }
 
-    /// `status` of a plan for this moment.
+    /// Returns the `status` of a plan for the given time.
     async fn plan(&self, at: Timestamp, more: &[&str]) -> anyhow::Result<Value> {
         let at = at.to_string();
         let exit = self.run(&[&["plan", "--output", "json", "--at", &at], more].concat()).await?;
@@ -102,7 +102,7 @@ fn unread(plan: &Value) -> Vec<&str> {
     plan["unread"].as_array().into_iter().flatten().filter_map(|one| one["kind"].as_str()).collect()
 }
 
-/// What kubectl itself writes gives the command of that plan, and says where it lacks the NodePools.
+/// Checks that kubectl's dump formats produce the same command as `plan`, and that missing NodePools are reported.
 async fn same_from_dumps(plugin: &Plugin<'_>, at: Timestamp, plan: &Value) -> anyhow::Result<()> {
     let table: [(&[&str], bool); 4] = [
         (&["cluster-info", "dump", "-A"], true),
@@ -127,7 +127,7 @@ fn when_the_nodes_of_a_plan_are_deleted_all_pods_run_again_and_no_node_comes_tha
         let karpenter = Karpenter::start(&cluster, &[]).await?;
         karpenter.appear_as_pod(&cluster).await?;
         let scene = Scene::set(ns, NODES).await?;
-        // Karpenter would do it by itself: its budget lets it only on days to come, for which the plan is made.
+        // Keep Karpenter from consolidating: the budget allows disruptions only on future days. Plan for one of those.
         scene.pool.close_for_now().await?;
         let half = NODES * PODS_PER_NODE / 4;
         scene.scale_down([half, half]).await?;
@@ -152,7 +152,7 @@ fn when_the_nodes_of_a_plan_are_deleted_all_pods_run_again_and_no_node_comes_tha
         let savings = format!("{:.4}", price * 2.0);
         ensure!(plan["command"]["savingsPerHour"] == json!(savings), "each node costs {price}: {plan:#}");
 
-        // The same from a file, and with other names.
+        // A snapshot gives the same plan, even if it is anonymized.
         let (file, other) = (plugin.file("cluster.json.gz"), plugin.file("anonymous.json"));
         plugin.run(&["snapshot", "--file", &file, "--as", READER]).await?;
         let same = plugin.plan(later, &["--from", &file]).await?;
@@ -174,7 +174,7 @@ fn when_the_nodes_of_a_plan_are_deleted_all_pods_run_again_and_no_node_comes_tha
         same_from_dumps(&plugin, later, &plan).await?;
 
         allow(&cluster, &READ[1..]).await?;
-        ns.eventually("what may no longer be read to be said", PATIENCE, async || {
+        ns.eventually("the plan to report the unreadable kinds", PATIENCE, async || {
             let less = plugin.plan(later, &as_reader).await?;
             ensure!(
                 unread(&less) == ["KarpenterMetrics", "ConfigMap"] && less["command"] == plan["command"],
@@ -189,9 +189,9 @@ fn when_the_nodes_of_a_plan_are_deleted_all_pods_run_again_and_no_node_comes_tha
         let names: Vec<&str> = planned.iter().map(String::as_str).collect();
         cluster.kubectl([&["delete", "node", "--wait=false"], &*names].concat()).ok().await?;
         let left: BTreeSet<String> = scene.filled(NODES / 2).await?.into_iter().collect();
-        ensure!(left.is_disjoint(&planned), "{left:?} are left, {planned:?} were planned to go");
+        ensure!(left.is_disjoint(&planned), "{left:?} remain, but the plan removes {planned:?}");
         let new: Vec<String> = claims(ns).await?.difference(&before).cloned().collect();
-        ensure!(new.is_empty(), "{new:?} came");
+        ensure!(new.is_empty(), "unexpected NodeClaims: {new:?}");
         let decisions = karpenter.decisions()?;
         ensure!(decisions.is_empty(), "Karpenter decided on {decisions:?}");
         Ok(())
@@ -207,8 +207,8 @@ fn what_somebody_may_not_read_is_said_and_the_rest_is_planned() {
         let plugin = Plugin::install(&cluster).await?;
         let plan = plugin.plan(clock::now(), &["--as", READER]).await?;
         ensure!(unread(&plan).contains(&"PodDisruptionBudget") && !unread(&plan).contains(&"Pod"), "{plan:#}");
-        // No script is to take these for a cluster in which nothing can go.
-        for (flag, words) in [("--as=nobody", "nodes is forbidden"), ("--node-pool=typo", "there is no pool typo")] {
+        // These must fail, so that a script cannot mistake them for a cluster with no removable nodes.
+        for (flag, words) in [("--as=nobody", "nodes is forbidden"), ("--node-pool=typo", "pool typo not found")] {
             let refusal = plugin.run(&["plan", flag]).await.err().with_context(|| format!("{flag} gave a plan"))?;
             ensure!(refusal.to_string().contains(words), "{refusal}");
         }

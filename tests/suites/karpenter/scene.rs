@@ -1,4 +1,4 @@
-//! What the tests begin with: nodes that Karpenter made, full of the pods of two Deployments.
+//! A test fixture: nodes that Karpenter created, filled with the pods of two Deployments.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use serde_json::{Value, json};
 
 use crate::karpenter::values::COST;
 
-/// For nodes and pods to come and go, on a machine that is busy.
+/// Timeout for creating or deleting nodes and pods on a loaded machine.
 pub(crate) const PATIENCE: Duration = Duration::from_mins(2);
 
-/// So long has a node's pods to stay the same before Karpenter may take it: longer than any test.
+/// A `consolidateAfter` that is longer than any test.
 pub(crate) const NEVER: Duration = Duration::from_hours(1);
 
-/// How many pods fill a node: 380m each, of the 3.9 CPUs that pods can have on Karpenter's one type of node.
+/// The number of pods that fill a node. Each requests 380m of the 3.9 allocatable CPUs of the only instance type.
 pub(crate) const PODS_PER_NODE: usize = 10;
 const CPU: &str = "380m";
 
@@ -28,13 +28,13 @@ pub(crate) struct Scene<'a> {
     pub(crate) workloads: [Workload; 2],
 }
 
-/// A cluster for one test, which has Karpenter's nodes as well.
+/// Starts a dedicated cluster for one test.
 pub(crate) fn cluster() -> Cluster {
     Cluster::start(Options::default()).expect("a cluster")
 }
 
 impl<'a> Scene<'a> {
-    /// Lets Karpenter make so many nodes, and waits until they are full. Nothing is to be disrupted yet.
+    /// Has Karpenter create `nodes` nodes, and waits until they are full. Consolidation is disabled at first.
     pub(crate) async fn set(ns: &'a Namespace, nodes: usize) -> anyhow::Result<Self> {
         let pool = Pool::create(ns, Consolidation::WhenEmptyOrUnderutilized, NEVER).await?;
         let half = (nodes * PODS_PER_NODE / 2) as i32;
@@ -51,7 +51,7 @@ impl<'a> Scene<'a> {
         Ok(scene)
     }
 
-    /// Waits until there are so many nodes, each of them full of pods that serve; answers their names.
+    /// Waits until there are `nodes` nodes, each full of ready pods. Returns their names.
     pub(crate) async fn filled(&self, nodes: usize) -> anyhow::Result<Vec<String>> {
         for workload in &self.workloads {
             workload.available(PATIENCE).await?;
@@ -71,7 +71,7 @@ impl<'a> Scene<'a> {
         Ok(names)
     }
 
-    /// Scales both Deployments up by the pods of one node; answers that node's name once it is full.
+    /// Scales both Deployments up by one node's worth of pods. Returns the new node's name once it is full.
     pub(crate) async fn one_more_node(&self) -> anyhow::Result<String> {
         let before: Vec<String> = self.pool.nodes().await?.iter().map(ResourceExt::name_any).collect();
         for workload in &self.workloads {
@@ -82,7 +82,7 @@ impl<'a> Scene<'a> {
         now.into_iter().find(|node| !before.contains(node)).context("no node is new")
     }
 
-    /// Scales each Deployment down by so many pods.
+    /// Scales each Deployment down by the given number of pods.
     pub(crate) async fn scale_down(&self, by: [usize; 2]) -> anyhow::Result<()> {
         for (workload, by) in self.workloads.iter().zip(by) {
             let replicas = workload.deployment().await?.spec.replicas.unwrap_or(1);
@@ -91,12 +91,12 @@ impl<'a> Scene<'a> {
         Ok(())
     }
 
-    /// Takes the values off all pods, whoever wrote them.
+    /// Removes the deletion cost from all pods, regardless of who set it.
     pub(crate) async fn clear(&self) -> anyhow::Result<()> {
         self.ns.kubectl(["annotate", "pods", "--all", &format!("{COST}-")]).ok().await.map(drop)
     }
 
-    /// The pods that stay.
+    /// Returns the pods that are not terminating.
     pub(crate) async fn pods(&self) -> anyhow::Result<Vec<PodInfo>> {
         let mut pods = self.ns.pods("").await?;
         pods.retain(|pod| !pod.terminating);
@@ -110,7 +110,7 @@ impl<'a> Scene<'a> {
     }
 }
 
-/// The chart's values with the deletion cost on for the nodes of a scene alone, and nothing new for longer than that.
+/// Returns chart values that enable deletion costs only for the namespace's NodePool, with the given pause period.
 pub(crate) fn on(ns: &Namespace, stand_down: Duration) -> Value {
     json!({
         "writesPerSecond": 200,
@@ -124,12 +124,12 @@ pub(crate) fn on(ns: &Namespace, stand_down: Duration) -> Value {
     })
 }
 
-/// The chart's values with the deletion cost off.
+/// Returns chart values that disable deletion costs.
 pub(crate) fn off() -> Value {
     json!({ "deletionCost": { "enabled": false } })
 }
 
-/// What Belay's controllers have counted together; one of them leads and counts.
+/// Returns the sum of a metric across the controller pods. Only the leader updates it.
 pub(crate) async fn counted(belay: &Belay, name: &str, labels: &str) -> anyhow::Result<u64> {
     let mut sum = 0.0;
     for pod in belay.controller_pods().await? {

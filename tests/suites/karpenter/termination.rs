@@ -1,5 +1,5 @@
-//! How a node of Karpenter's ends: its pods are evicted, refused, and asked about again until their stand-ins serve on
-//! another node, which Karpenter makes for them.
+//! Karpenter terminates a node. It retries the denied evictions until the surge pods are ready on a node that it
+//! launches for them.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::handover::surge::{up_and_back, written_by_belay};
 use crate::karpenter::scene::{NEVER, PATIENCE, cluster};
 use crate::support::hold_in_phase;
 
-/// Three of them fill a node of Karpenter's one type, so a fourth needs another.
+/// Three pods with this request fill a node, so a fourth needs a new node.
 const CPU: &str = "1200m";
 
 #[test]
@@ -32,7 +32,7 @@ fn a_node_that_karpenter_takes_is_emptied_without_a_gap() {
         let node = only_node(&scene.pods)?;
         let claims = ns.list("nodeclaims.karpenter.sh").await?;
         let claim = claims.iter().find(|claim| claim["status"]["nodeName"] == *node);
-        let claim = claim.and_then(|claim| claim["metadata"]["name"].as_str()).context("the node has no claim")?;
+        let claim = claim.and_then(|claim| claim["metadata"]["name"].as_str()).context("the node has no NodeClaim")?;
         ns.kubectl(["delete", "nodeclaim", claim, "--wait=false"]).ok().await?;
         ns.eventually("Karpenter's node is gone", PATIENCE, async || {
             let nodes = pool.nodes().await?;
@@ -49,7 +49,7 @@ fn a_node_that_karpenter_takes_is_emptied_without_a_gap() {
             let hold = hold_in_phase(ns, victim, "Completed").await?;
             ensure!(hold["status"]["outcome"] == "HandedOver" && hold["spec"]["evictor"] == USER, "{hold}");
             let asked = asked.iter().find(|asked| asked.user == USER && asked.pod == victim.name);
-            let asked = asked.with_context(|| format!("Karpenter has not asked about {}", victim.name))?;
+            let asked = asked.with_context(|| format!("Karpenter did not request the eviction of {}", victim.name))?;
             ensure!(asked.refused() > 0 && asked.deleted.is_none(), "{asked:?}");
         }
         let written = written_by_belay(ns, "deployments", "replicas")?;

@@ -1,5 +1,5 @@
-//! What a change of one node costs: the writes to pods that the API server recorded of Karpenter's own gate and of
-//! Belay, on the same nodes with the same pods.
+//! Compares how many pod writes a change to one node causes with Belay and with Karpenter's feature gate. Both use the
+//! same nodes and pods, and the writes are counted in the audit log.
 
 use std::time::Duration;
 
@@ -14,17 +14,17 @@ use crate::karpenter::values::{annotate, ensure_ranked_but, is_belays};
 
 const NODES: usize = 10;
 
-/// Karpenter's own ranking of nodes by deletion cost.
+/// The feature gate that makes Karpenter rank nodes by deletion cost.
 pub(crate) const GATE: &str = "PodDeletionCostManagement=true";
 
 const BELAY: &str = "Belay";
 const KARPENTER: &str = "Karpenter";
 
-/// Places in the order in which nodes empty, of those that become protected.
+/// The ranks of the nodes that the test protects, with labels for the table.
 const PLACES: [(usize, &str); 3] =
     [(0, "first becomes protected"), (NODES / 2, "middle becomes protected"), (NODES - 1, "last becomes protected")];
 
-/// How long Belay leaves Karpenter alone: longer than the test looks at that.
+/// `standDownPeriod`. It is longer than the test needs to check the pause.
 const STAND_DOWN: Duration = Duration::from_secs(20);
 
 #[test]
@@ -40,7 +40,7 @@ fn belay_writes_the_pods_of_the_changed_node_alone_and_gives_way_to_karpenters_o
         belay.upgrade(off()).await?;
         rows.extend(karpenter_and_protected_nodes(&scene).await?);
         for (row, (index, _)) in rows.iter().zip(PLACES.iter().chain(&PLACES)) {
-            // Karpenter numbers nodes from the last: whoever is before the protected one moves up.
+            // Karpenter numbers nodes from the last rank, so every node before the protected one is renumbered.
             let others = if row.who == KARPENTER { index * PODS_PER_NODE } else { 0 };
             ensure!(
                 row.of_the_node == PODS_PER_NODE && row.of_others == others,
@@ -58,7 +58,7 @@ fn belay_writes_the_pods_of_the_changed_node_alone_and_gives_way_to_karpenters_o
     });
 }
 
-/// How many writes to pods came of a change of one node.
+/// The number of pod writes that a change to one node caused.
 #[derive(Debug)]
 struct Row {
     who: &'static str,
@@ -69,8 +69,8 @@ struct Row {
 }
 
 fn print(rows: &[Row]) {
-    println!("writes to pods, {PODS_PER_NODE} on each node, when of the order in which nodes are to empty the");
-    println!("{:<28} {:<10} {:>5} {:>11} {:>10} {:>5}", "", "", "nodes", "of the node", "of others", "all");
+    println!("pod writes after a change to one node in the ranking ({PODS_PER_NODE} pods per node)");
+    println!("{:<28} {:<10} {:>5} {:>11} {:>10} {:>5}", "", "", "nodes", "this node", "others", "total");
     for Row { who, change, nodes, of_the_node, of_others } in rows {
         println!("{change:<28} {who:<10} {nodes:>5} {of_the_node:>11} {of_others:>10} {:>5}", of_the_node + of_others);
     }
@@ -98,10 +98,10 @@ async fn belay_and_a_new_node(scene: &Scene<'_>, belay: &Belay) -> anyhow::Resul
     belay_ranks(scene, belay, &[]).await?;
     karpenter.stop().await;
     let writes = scene.ns.pod_writes()?.split_off(before);
-    row(scene, BELAY, "new one comes with its pods", &node, &writes).await
+    row(scene, BELAY, "new node is added with pods", &node, &writes).await
 }
 
-/// Waits until Belay has ranked the nodes and looked once more; answers them in the order in which they are to empty.
+/// Waits until Belay has ranked the nodes and reconciled again. Returns the nodes in rank order.
 async fn belay_ranks(scene: &Scene<'_>, belay: &Belay, protected: &[&String]) -> anyhow::Result<Vec<String>> {
     let ranked = async || {
         let pods = scene.pods().await?;
@@ -113,7 +113,7 @@ async fn belay_ranks(scene: &Scene<'_>, belay: &Belay, protected: &[&String]) ->
     ranked().await
 }
 
-/// Waits until Belay has looked at the nodes so many times more.
+/// Waits until Belay has completed `count` more ranking passes.
 pub(crate) async fn passes(scene: &Scene<'_>, belay: &Belay, count: u64) -> anyhow::Result<()> {
     let before = counted(belay, "belay_deletion_cost_passes_total", "").await?;
     let what = format!("Belay to make {count} passes");
@@ -150,13 +150,13 @@ async fn karpenter_and_a_new_node(scene: &Scene<'_>) -> anyhow::Result<Row> {
     karpenter.stop().await;
     karpenter_ranks(scene, &[]).await?;
     let writes = Karpenter::pod_writes(scene.ns.cluster())?.split_off(before);
-    row(scene, KARPENTER, "new one comes with its pods", &node, &writes).await
+    row(scene, KARPENTER, "new node is added with pods", &node, &writes).await
 }
 
-/// Lets Karpenter with its gate on rank the nodes; answers them in the order in which they are to empty.
+/// Runs Karpenter with the feature gate until it has ranked the nodes. Returns the nodes in rank order.
 ///
-/// It looks once a minute whether something changed, and for protection only after five more; a new process looks at
-/// once, and writes what the old one would have.
+/// Karpenter checks for changes once a minute, and notices protection only after another five minutes. A new process
+/// checks immediately and makes the same writes.
 async fn karpenter_ranks(scene: &Scene<'_>, protected: &[&String]) -> anyhow::Result<Vec<String>> {
     let karpenter = Karpenter::start(scene.ns.cluster(), &[GATE]).await?;
     let ranked = scene
@@ -169,7 +169,7 @@ async fn karpenter_ranks(scene: &Scene<'_>, protected: &[&String]) -> anyhow::Re
     Ok(ranked)
 }
 
-/// Has a node kept by one of its pods, as users do; answers that pod.
+/// Protects a node by annotating one of its pods, as users do. Returns that pod's name.
 async fn protect(scene: &Scene<'_>, node: &str) -> anyhow::Result<String> {
     let pods = scene.pods_on(node).await?;
     annotate(scene.ns, &pods[0].name, ANNOTATION_DO_NOT_DISRUPT, Some("true")).await?;

@@ -1,7 +1,7 @@
-//! A headless Chromium with one page, spoken to in its DevTools protocol over two pipes.
+//! A headless Chromium with one page, controlled through the DevTools protocol over two pipes.
 //!
-//! It can ask nobody but this machine: every other name and address resolves to nothing, and what it would do beside
-//! showing the page is turned off. It and all that it started end with the test.
+//! It can reach only loopback addresses, and its background features are disabled. It and its child processes exit
+//! with the test.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
@@ -16,14 +16,13 @@ use belay_e2e::programs::which;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
 
-/// What Chromium is called, by who packages it.
+/// The names of the Chromium binary in different packages.
 const NAMES: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "google-chrome-stable"];
 
-/// Runs a program that reads from its third descriptor and writes to its fourth, as Chromium does, with what the shell has
-/// as standard input and output.
+/// A shell command that connects stdin and stdout to file descriptors 3 and 4, which Chromium uses for the protocol.
 const BY_PIPES: &str = r#"exec "$0" "$@" 3<&0 4>&1 </dev/null >/dev/null"#;
 
-/// No window, no network, nothing in the background, nothing asked.
+/// Flags that disable the window, the network, background work and prompts.
 const FLAGS: [&str; 14] = [
     "--headless",
     "--remote-debugging-pipe",
@@ -41,10 +40,10 @@ const FLAGS: [&str; 14] = [
     "--no-first-run",
 ];
 
-/// How long an answer may take on a busy machine.
+/// Timeout for a response on a loaded machine.
 const ANSWERS_WITHIN: Duration = Duration::from_mins(1);
 
-/// How long it may take to end by itself.
+/// Timeout for a graceful exit.
 const ENDS_WITHIN: Duration = Duration::from_secs(10);
 
 /// A browser that shows one page.
@@ -52,16 +51,16 @@ pub(crate) struct Browser {
     process: Child,
     input: ChildStdin,
     messages: Receiver<Value>,
-    /// What it told unasked, in order.
+    /// Protocol events, oldest first.
     events: Vec<Value>,
     asked: u64,
     session: Option<String>,
-    /// Its folder and its address, for servers of the test.
+    /// The browser's directory, and a loopback address for the test's servers.
     pub(crate) instance: Instance,
 }
 
 impl Browser {
-    /// Starts one that shows this file.
+    /// Starts a browser and opens the file.
     pub(crate) fn open(page: &Path) -> anyhow::Result<Self> {
         let program = NAMES.iter().find_map(|name| which(name)).with_context(|| {
             format!("none of {} is in $PATH: install Chromium (Debian: apt-get install chromium)", NAMES.join(", "))
@@ -70,10 +69,10 @@ impl Browser {
         let mut command = guarded(Path::new("/bin/sh"));
         command.args(["-c", BY_PIPES]).arg(program).args(FLAGS);
         command.arg(format!("--user-data-dir={}", instance.folder().join("profile").display()));
-        // What it keeps elsewhere goes with the folder too.
+        // Keep its other files in the instance directory too, so that they are deleted with it.
         command.env("HOME", instance.folder()).env("TMPDIR", instance.folder());
         if rustix::process::geteuid().is_root() {
-            // Its sandbox does not start for root.
+            // Chromium's sandbox does not run as root.
             command.arg("--no-sandbox");
         }
         let log = std::fs::File::create(instance.folder().join("chromium.log"))?;
@@ -100,18 +99,18 @@ impl Browser {
         let target = self.ask("Target.createTarget", &json!({ "url": "about:blank" }))?;
         let target = json!({ "targetId": target["targetId"], "flatten": true });
         let session = self.ask("Target.attachToTarget", &target)?;
-        self.session = Some(session["sessionId"].as_str().context("Chromium names no session")?.to_owned());
+        self.session = Some(session["sessionId"].as_str().context("Chromium returned no session ID")?.to_owned());
         self.ask("Network.enable", &json!({}))?;
         self.ask("Page.enable", &json!({}))?;
         self.ask("Page.setLifecycleEventsEnabled", &json!({ "enabled": true })).map(drop)
     }
 
-    /// Shows another file instead.
+    /// Navigates to a file and waits until it has loaded.
     pub(crate) fn show(&mut self, page: &Path) -> anyhow::Result<()> {
         self.events.clear();
-        let page = page.canonicalize().with_context(|| format!("there is no {}", page.display()))?;
+        let page = page.canonicalize().with_context(|| format!("cannot find {}", page.display()))?;
         let answer = self.ask("Page.navigate", &json!({ "url": format!("file://{}", page.display()) }))?;
-        ensure!(answer["errorText"].is_null(), "Chromium does not show {}: {}", page.display(), answer["errorText"]);
+        ensure!(answer["errorText"].is_null(), "Chromium cannot load {}: {}", page.display(), answer["errorText"]);
         let is_loaded =
             |event: &Value| event["params"]["name"] == "load" && event["params"]["loaderId"] == answer["loaderId"];
         while !self.events.iter().any(is_loaded) {
@@ -121,7 +120,7 @@ impl Browser {
         Ok(())
     }
 
-    /// The value of an expression in the page; of a promise what it comes to.
+    /// Evaluates an expression in the page. A promise is awaited.
     pub(crate) fn evaluate(&mut self, expression: &str) -> anyhow::Result<Value> {
         let ask = json!({ "expression": expression, "returnByValue": true, "awaitPromise": true });
         let mut answer = self.ask("Runtime.evaluate", &ask)?;
@@ -129,7 +128,7 @@ impl Browser {
         Ok(answer["result"]["value"].take())
     }
 
-    /// Presses a key and lets it go.
+    /// Presses and releases a key.
     pub(crate) fn press(&mut self, key: &str, code: u32) -> anyhow::Result<()> {
         for event in ["rawKeyDown", "keyUp"] {
             let ask = json!({ "type": event, "key": key, "code": key, "windowsVirtualKeyCode": code });
@@ -138,25 +137,25 @@ impl Browser {
         Ok(())
     }
 
-    /// Shows the page as wide as this.
+    /// Sets the viewport width.
     pub(crate) fn resize(&mut self, width: u32) -> anyhow::Result<()> {
         let ask = json!({ "width": width, "height": 900, "deviceScaleFactor": 1, "mobile": false });
         self.ask("Emulation.setDeviceMetricsOverride", &ask).map(drop)
     }
 
-    /// Shows it on `screen` or `print`, and `light` or `dark`.
+    /// Emulates a media type (`screen` or `print`) and a color scheme (`light` or `dark`).
     pub(crate) fn emulate(&mut self, media: &str, scheme: &str) -> anyhow::Result<()> {
         let features = json!([{ "name": "prefers-color-scheme", "value": scheme }]);
         self.ask("Emulation.setEmulatedMedia", &json!({ "media": media, "features": features })).map(drop)
     }
 
-    /// The addresses that were asked for since the page was shown, its own first.
+    /// Returns the URLs requested since the last navigation, starting with the page itself.
     pub(crate) fn requests(&self) -> Vec<&str> {
         let requests = self.events.iter().filter(|event| event["method"] == "Network.requestWillBeSent");
         requests.filter_map(|event| event["params"]["request"]["url"].as_str()).collect()
     }
 
-    /// Asks for a command of the protocol.
+    /// Sends a protocol command and returns its result.
     pub(crate) fn ask(&mut self, method: &str, params: &Value) -> anyhow::Result<Value> {
         self.asked += 1;
         let mut message = json!({ "id": self.asked, "method": method, "params": params });
@@ -165,7 +164,7 @@ impl Browser {
         }
         let mut bytes = serde_json::to_vec(&message)?;
         bytes.push(0);
-        self.input.write_all(&bytes).with_context(|| format!("{method}: Chromium has ended"))?;
+        self.input.write_all(&bytes).with_context(|| format!("{method}: Chromium has exited"))?;
         loop {
             let mut answer = self.next().with_context(|| method.to_owned())?;
             if answer["id"] != self.asked {
@@ -179,12 +178,12 @@ impl Browser {
     }
 
     fn next(&mut self) -> anyhow::Result<Value> {
-        self.messages.recv_timeout(ANSWERS_WITHIN).map_err(|error| anyhow!("Chromium says nothing: {error}"))
+        self.messages.recv_timeout(ANSWERS_WITHIN).map_err(|error| anyhow!("no response from Chromium: {error}"))
     }
 
     fn log(&self) -> String {
         let path: PathBuf = self.instance.folder().join("chromium.log");
-        format!("Chromium said:\n{}", belay_e2e::process::tail(&path, 20))
+        format!("Chromium's log:\n{}", belay_e2e::process::tail(&path, 20))
     }
 }
 
@@ -192,10 +191,10 @@ impl Drop for Browser {
     fn drop(&mut self) {
         self.session = None;
         let _ = self.ask("Browser.close", &json!({}));
-        // Its end closes the pipe.
+        // The pipe closes when Chromium exits.
         let began = Instant::now();
         while began.elapsed() < ENDS_WITHIN && self.messages.recv_timeout(ENDS_WITHIN).is_ok() {}
-        // Its helpers are in its group. They follow it, or are made to.
+        // Kill any helper processes that remain in its process group.
         if let Some(group) = i32::try_from(self.process.id()).ok().and_then(Pid::from_raw) {
             let _ = kill_process_group(group, Signal::KILL);
         }

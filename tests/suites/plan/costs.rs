@@ -13,7 +13,7 @@ async fn node(ns: &Namespace, price: &str) -> anyhow::Result<String> {
     Ok(ns.nodes_with(1, &json!({"metadata": {"labels": labels}})).await?.swap_remove(0))
 }
 
-/// The costs of the pods on a node that are not going.
+/// Returns the deletion costs of a node's pods that are not terminating.
 async fn costs(ns: &Namespace, node: &str) -> anyhow::Result<Vec<i32>> {
     let pods = ns.list("pods").await?;
     let its =
@@ -45,7 +45,7 @@ fn a_scale_down_empties_the_node_of_the_plan_though_it_is_the_fuller_one() {
         })
         .await?;
         let explained = belay.run(["explain", "node", &dear]).await?.ok().await?;
-        ensure!(explained.contains("the consolidation plan would remove it"), "{explained}");
+        ensure!(explained.contains("the consolidation plan would remove the node"), "{explained}");
 
         ns.kubectl(["scale", "deployment/web", "--replicas=1"]).ok().await?;
         ns.eventually("the plan's node is empty", SOON, async || {

@@ -1,4 +1,4 @@
-//! The words of these tests.
+//! Helpers for the ConsolidationPlan tests.
 
 use std::time::Duration;
 
@@ -7,15 +7,15 @@ use belay_e2e::world::{Belay, Namespace, USERS};
 use k8s_openapi::api::core::v1::PodSpec;
 use serde_json::{Value, json};
 
-/// For what takes seconds, on a machine that is busy. The garbage collector learns of a new kind within half a minute.
+/// Timeout for short operations on a loaded machine. The garbage collector takes up to 30 seconds to discover a kind.
 pub(crate) const SOON: Duration = Duration::from_secs(90);
 
-/// Values with which no test waits a minute for a plan.
+/// Returns chart values for Advise mode with a short planning interval.
 pub(crate) fn advise() -> Value {
     json!({"consolidation": {"mode": "Advise", "interval": "1s"}})
 }
 
-/// The node group `general`, with a small pod `on-NODE` on each node.
+/// Creates the node group `general`, with a small pod named `on-NODE` on each node.
 pub(crate) async fn group(ns: &Namespace, count: usize) -> anyhow::Result<Vec<String>> {
     let labels = json!({"eks.amazonaws.com/nodegroup": "general", "eks-node-viewer/instance-price": "0.25",
         "node.kubernetes.io/instance-type": "m4", "topology.kubernetes.io/zone": "a"});
@@ -30,16 +30,16 @@ pub(crate) async fn group(ns: &Namespace, count: usize) -> anyhow::Result<Vec<St
     Ok(nodes)
 }
 
-/// The object's status, once it has a plan.
+/// Returns the ConsolidationPlan's status. Fails if no plan is published yet.
 pub(crate) async fn published(ns: &Namespace) -> anyhow::Result<Value> {
     let status = ns.get("consolidationplan", "cluster").await?["status"].take();
     ensure!(status["plannedFor"].is_string(), "{status}");
     Ok(status)
 }
 
-/// Waits until the object has such a plan, searched to its end, and `belay plan` says the same.
+/// Waits until the published plan is exhaustive, satisfies the predicate, and matches the output of `belay plan`.
 pub(crate) async fn agrees(ns: &Namespace, belay: &Belay, is_it: impl Fn(&Value) -> bool) -> anyhow::Result<Value> {
-    ns.eventually("the object has the answer of `belay plan`", SOON, async || {
+    ns.eventually("the ConsolidationPlan matches `belay plan`", SOON, async || {
         let plan = published(ns).await?;
         ensure!(is_it(&plan) && plan["exhausted"] == true, "{plan}");
         let asked: Value = serde_json::from_str(&belay.run(["plan", "--output=json"]).await?.ok().await?)?;
@@ -47,27 +47,27 @@ pub(crate) async fn agrees(ns: &Namespace, belay: &Belay, is_it: impl Fn(&Value)
         for status in [&mut asked, &mut standing].into_iter().filter_map(Value::as_object_mut) {
             status.retain(|key, _| !["plannedFor", "total", "keptBy"].contains(&&**key));
         }
-        ensure!(asked == standing, "the command says {asked}, the object {standing}");
+        ensure!(asked == standing, "`belay plan` returned {asked}, but the ConsolidationPlan has {standing}");
         Ok(plan)
     })
     .await
 }
 
-/// How often Belay has written the plan or an Event about it, by the audit log.
+/// Counts Belay's writes of the plan and its Events in the audit log.
 pub(crate) fn writes(ns: &Namespace) -> anyhow::Result<usize> {
     let all = ns.cluster().writes_by(USERS)?;
     Ok(all.iter().filter(|it| it.resource.contains("consolidationplans") || it.name.starts_with("cluster.")).count())
 }
 
-/// Gives the Lease to the other replica, and waits until that has published its plan. No pod changes, as it would with a
-/// leader that is killed: that would be another cluster.
+/// Transfers the Lease to the other replica, and waits until it has published its plan. Killing the leader would change
+/// a pod, and therefore the plan's input.
 pub(crate) async fn another_leads(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
     let old = belay.leader().await?;
     let new = belay.controller_pods().await?.into_iter().find(|pod| pod.uid != old.uid).context("no other replica")?;
     let patch = format!("--patch={}", json!({"spec": {"holderIdentity": new.name}}));
     let give = ["patch", "lease/belay-controller", "--namespace=belay-system", "--type=merge", &patch];
     ns.cluster().kubectl(give).ok().await?;
-    ns.eventually("the other replica has published its plan, and the old one knows of none", SOON, async || {
+    ns.eventually("only the new leader exports plan metrics", SOON, async || {
         let has_plan = async |pod| anyhow::Ok(belay.metrics(pod).await?.contains("belay_plan_lanes{"));
         ensure!(has_plan(&new).await? && !has_plan(&old).await?);
         Ok(())

@@ -1,4 +1,4 @@
-//! An EvictionRequest is answered by a handover, as a drain is.
+//! An EvictionRequest starts a handover, like a drain.
 
 use std::time::Duration;
 
@@ -15,14 +15,14 @@ use crate::requests::stage::{
 use crate::support::{SOON, hold_in_phase, hold_of, restarts};
 
 fn time(value: &Value) -> anyhow::Result<Timestamp> {
-    Ok(value.as_str().with_context(|| format!("{value} is no time"))?.parse()?)
+    Ok(value.as_str().with_context(|| format!("{value} is not a timestamp"))?.parse()?)
 }
 
 #[test]
 fn a_requested_pod_is_handed_over_with_its_progress_told_and_no_request_fails() {
     requested("requested", async |ns: &Namespace, player: &Player| {
         ns.nodes(2).await?;
-        // Long enough that there is something to tell twice, at a distance of twenty seconds.
+        // Long enough for two progress reports, which are 20 seconds apart.
         let slow = ns.web("web").ready_after(Duration::from_secs(24)).pre_stop(3);
         let (web, victim) = protected_before(slow, "").await?;
         let load = ns.load("web", 50).await?;
@@ -31,7 +31,7 @@ fn a_requested_pod_is_handed_over_with_its_progress_told_and_no_request_fails() 
         player.request(&victim, REQUESTER).await?;
         let told =
             |eviction: &Value| report(eviction, RESPONDER).is_ok_and(|(_, report)| report["heartbeatTime"].is_string());
-        let first = eviction(ns, player, &victim, "is taken up", told).await?;
+        let first = eviction(ns, player, &victim, "has a heartbeat", told).await?;
         let (state, reported) = report(&first, RESPONDER)?;
         let message = reported["message"].as_str().unwrap_or_default();
         ensure!(state == "Active" && !message.is_empty(), "{reported}");
@@ -44,9 +44,9 @@ fn a_requested_pod_is_handed_over_with_its_progress_told_and_no_request_fails() 
         let news = |eviction: &Value| {
             report(eviction, RESPONDER).is_ok_and(|(_, report)| report["message"].as_str() != Some(message))
         };
-        let second = eviction(ns, player, &victim, "tells news", news).await?;
+        let second = eviction(ns, player, &victim, "has a new message", news).await?;
         let (_, later) = report(&second, RESPONDER)?;
-        ensure!(later["message"].as_str().is_some_and(|message| message.contains("replacement web-")), "{later}");
+        ensure!(later["message"].as_str().is_some_and(|message| message.contains("replacement pod web-")), "{later}");
         let apart = time(&later["heartbeatTime"])?.duration_since(time(&reported["heartbeatTime"])?);
         ensure!(apart.as_secs() >= 20, "reports {apart:#} apart");
 
@@ -55,13 +55,13 @@ fn a_requested_pod_is_handed_over_with_its_progress_told_and_no_request_fails() 
         let (state, reported) = report(&last, RESPONDER)?;
         let message = reported["message"].as_str().unwrap_or_default();
         ensure!(state == "Completed" && reported["completionTime"].is_string(), "{state}: {reported}");
-        ensure!(message.starts_with("HandedOver: replacement web-"), "{message}");
+        ensure!(message.starts_with("HandedOver: replacement pod web-"), "{message}");
         let answered = evictions_answered(ns)?;
         ensure!(answered.iter().all(|code| *code == 201), "the last responder's calls were answered {answered:?}");
 
         let hold = hold_in_phase(ns, &victim, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
-        ensure!(web.only_pod().await?.node != victim.node, "the replacement is on its victim's node");
+        ensure!(web.only_pod().await?.node != victim.node, "the replacement is on the old pod's node");
         ensure!(restarts(ns, "web").await? == 1);
         let served = load.stop().await;
         ensure!(served.failed() == 0 && served.ok > 0, "{served}");
@@ -104,11 +104,11 @@ fn a_requested_busy_pod_stays_until_its_job_ends_and_then_goes_at_the_first_call
         ns.nodes(1).await?;
         worker(ns, "worker", "patient", "working").await?;
         let pod = ns.ready("worker", SOON).await?;
-        ensure!(responders(&pod) == [RESPONDER], "it names {:?}", responders(&pod));
+        ensure!(responders(&pod) == [RESPONDER], "unexpected responders: {:?}", responders(&pod));
         player.request(&pod, REQUESTER).await?;
         let told =
             |eviction: &Value| report(eviction, RESPONDER).is_ok_and(|(_, report)| report["message"].is_string());
-        eviction(ns, player, &pod, "is taken up", told).await?;
+        eviction(ns, player, &pod, "has a message", told).await?;
         let hold = hold_of(ns, &pod).await?;
         ensure!(hold["spec"]["reason"] == "Busy" && hold["spec"]["trigger"] == "EvictionRequest", "{hold}");
         ensure!(evictions_answered(ns)?.is_empty());

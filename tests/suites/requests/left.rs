@@ -1,4 +1,4 @@
-//! What Belay leaves to the next responder: pods that it does not protect, cannot hand over, or could not in time.
+//! Pods that Belay passes to the next responder because they are unprotected, unsupported or past their deadline.
 
 use anyhow::ensure;
 use belay_e2e::eviction_requests::{IMPERATIVE, Player};
@@ -21,7 +21,7 @@ fn a_pod_of_no_concern_names_no_responder_and_is_evicted_at_once() {
         let web = ns.web("web").grace(1).create().await?;
         web.available(SOON).await?;
         let pod = web.only_pod().await?;
-        ensure!(responders(&pod).is_empty(), "it names {:?}", responders(&pod));
+        ensure!(responders(&pod).is_empty(), "unexpected responders: {:?}", responders(&pod));
         player.request(&pod, REQUESTER).await?;
         let last = eviction(ns, player, &pod, "has succeeded", is_done).await?;
         ensure!(report(&last, RESPONDER).is_err() && report(&last, IMPERATIVE)?.0 == "Completed", "{last}");
@@ -51,7 +51,7 @@ fn a_pod_that_cannot_be_handed_over_is_left_at_once_and_the_reason_is_told() {
 fn a_handover_that_does_not_come_in_time_is_left_at_its_deadline() {
     requested("deadline", async |ns: &Namespace, player: &Player| {
         ns.nodes(2).await?;
-        // The replacement of the first pod never becomes ready; its restart annotates the template, so that is seen.
+        // The template annotation keeps every replacement pod from becoming ready.
         let web = ns.web("web").grace(1);
         let (web, victim) = protected_before(web, "readinessDeadlineSeconds: 6").await?;
         web.patch(json!({ "spec": { "template": { "metadata": { "annotations": {
@@ -74,7 +74,7 @@ fn a_pod_that_was_there_before_its_policy_is_held_when_the_last_responder_calls(
     requested("before", async |ns: &Namespace, player: &Player| {
         ns.nodes(2).await?;
         let (_, victim) = crate::support::protected_web(ns.web("web").grace(1), "").await?;
-        ensure!(responders(&victim).is_empty(), "it names {:?}", responders(&victim));
+        ensure!(responders(&victim).is_empty(), "unexpected responders: {:?}", responders(&victim));
         player.request(&victim, REQUESTER).await?;
         eviction(ns, player, &victim, "has succeeded", is_done).await?;
         let answered = evictions_answered(ns)?;

@@ -1,4 +1,4 @@
-//! The stage of these tests: a cluster that serves `lifecycle.k8s.io`, with Belay, and workloads whose pods name it.
+//! Helpers for a cluster that serves `lifecycle.k8s.io`, and for pods that list Belay as a responder.
 
 use anyhow::{Context as _, ensure};
 use belay_e2e::eviction_requests::Player;
@@ -8,13 +8,13 @@ use serde_json::Value;
 use crate::busy_support;
 use crate::support::{SOON, condition, policy};
 
-/// Belay among the responders of a pod.
+/// Belay's name in a pod's list of responders.
 pub(crate) const RESPONDER: &str = "belay.dev/hold";
 
-/// Who asks.
+/// The requester of the EvictionRequests in these tests.
 pub(crate) const REQUESTER: &str = "acme.io/upgrade";
 
-/// The cluster of these tests, started by whoever asks first.
+/// Returns the shared cluster, and starts it on first use.
 fn cluster() -> Cluster {
     let options = Options {
         feature_gates: vec!["EvictionRequestAPI=true".into()],
@@ -24,7 +24,7 @@ fn cluster() -> Cluster {
     Cluster::shared_with("requests", options)
 }
 
-/// Runs a test in a namespace of its own, with Belay and an evictionrequest-controller.
+/// Runs a test in its own namespace, with Belay and a simulated evictionrequest-controller.
 pub(crate) fn requested(name: &str, body: impl AsyncFnOnce(&Namespace, &Player) -> anyhow::Result<()>) {
     test_on(&cluster(), name, async |ns: &Namespace| {
         for definitions in busy_support::SYSTEMS {
@@ -36,7 +36,7 @@ pub(crate) fn requested(name: &str, body: impl AsyncFnOnce(&Namespace, &Player) 
     });
 }
 
-/// Creates the Deployment `web`, protected by a policy with these further lines before its only pod is made; with that.
+/// Creates Deployment `web` and a policy with `spec` before the only pod is created. Returns the workload and the pod.
 pub(crate) async fn protected_before(web: Web<'_>, spec: &str) -> anyhow::Result<(Workload, PodInfo)> {
     let ns = web.namespace();
     let web = web.replicas(0).create().await?;
@@ -46,29 +46,29 @@ pub(crate) async fn protected_before(web: Web<'_>, spec: &str) -> anyhow::Result
     web.available(SOON).await?;
     condition(ns, "web", "Protected", "True", "Protected").await?;
     let pod = web.only_pod().await?;
-    ensure!(responders(&pod) == [RESPONDER], "{} names {:?}", pod.name, responders(&pod));
+    ensure!(responders(&pod) == [RESPONDER], "{} has responders {:?}", pod.name, responders(&pod));
     Ok((web, pod))
 }
 
-/// The responders that a pod names.
+/// Returns the names of a pod's responders.
 pub(crate) fn responders(pod: &PodInfo) -> Vec<&str> {
     let spec = pod.pod.spec.as_ref();
     let named = spec.and_then(|spec| spec.eviction_responders.as_deref()).unwrap_or_default();
     named.iter().map(|one| one.name.as_str()).collect()
 }
 
-/// What a responder reports of an Eviction, with its state.
+/// Returns a responder's state and report from an Eviction's status.
 pub(crate) fn report<'a>(eviction: &'a Value, name: &str) -> anyhow::Result<(&'a str, &'a Value)> {
     let of = |list: &'a Value| list.as_array().into_iter().flatten().find(|one| one["name"] == *name);
     let status = &eviction["status"];
     let state = of(&status["targetResponders"]).and_then(|one| one["state"].as_str());
     Ok((
-        state.with_context(|| format!("{name} is no responder: {status}"))?,
+        state.with_context(|| format!("{name} is not a responder: {status}"))?,
         of(&status["responders"]).unwrap_or(&Value::Null),
     ))
 }
 
-/// Waits until the Eviction of a pod is so.
+/// Waits until a pod's Eviction satisfies the predicate, and returns it.
 pub(crate) async fn eviction(
     ns: &Namespace,
     player: &Player,
@@ -84,7 +84,7 @@ pub(crate) async fn eviction(
     .await
 }
 
-/// A condition of an Eviction is true, for this reason.
+/// Returns whether an Eviction has a true condition with this type and reason.
 pub(crate) fn is(eviction: &Value, kind: &str, reason: &str) -> bool {
     let conditions = eviction["status"]["conditions"].as_array();
     conditions
@@ -93,7 +93,7 @@ pub(crate) fn is(eviction: &Value, kind: &str, reason: &str) -> bool {
         .any(|one| one["type"] == *kind && one["status"] == "True" && one["reason"] == *reason)
 }
 
-/// The answers to calls of the eviction API for the pods of a namespace, oldest first.
+/// Returns the status codes of the namespace's eviction API calls, oldest first.
 pub(crate) fn evictions_answered(ns: &Namespace) -> anyhow::Result<Vec<u16>> {
     let all = ns.cluster().writes_by("")?;
     let here = all.into_iter().filter(|write| write.namespace == ns.name() && write.resource == "pods/eviction");

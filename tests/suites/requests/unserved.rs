@@ -1,4 +1,4 @@
-//! An API server that does not serve EvictionRequests, as every one of today.
+//! An API server that does not serve EvictionRequests, which is the default.
 
 use anyhow::ensure;
 use belay_e2e::world::{Cluster, Namespace, test_on};
@@ -25,7 +25,7 @@ fn without_the_api_no_pod_names_a_responder_nothing_fails_and_a_drain_is_held_as
         worker(ns, "worker", "patient", "working").await?;
         let busy = ns.ready("worker", SOON).await?;
         for pod in [&victim, &busy] {
-            ensure!(responders(pod).is_empty(), "{} names {:?}", pod.name, responders(pod));
+            ensure!(responders(pod).is_empty(), "{} has responders {:?}", pod.name, responders(pod));
         }
         let exit = ns.drain(&victim.node, &["--timeout=60s", "--pod-selector=app=web"]).await?.exit(SOON).await?;
         ensure!(exit.success() && exit.text().contains("belay: holding"), "{exit}");

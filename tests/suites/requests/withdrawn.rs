@@ -1,4 +1,4 @@
-//! Requests that are taken back.
+//! EvictionRequests that are withdrawn.
 
 use std::time::Duration;
 
@@ -26,21 +26,21 @@ fn a_request_that_is_withdrawn_before_anything_was_done_is_forgotten_and_the_nex
     requested("withdrawn", async |ns: &Namespace, player: &Player| {
         ns.nodes(2).await?;
         let (web, victim) = protected_before(ns.web("web").grace(1), "").await?;
-        // A release that does not come to an end: the handover waits for it, and does nothing of its own.
+        // Start a rollout that never completes. The handover waits for it and changes nothing.
         let annotations = json!({ READY_AFTER: "never" });
         web.patch(json!({ "spec": { "template": { "metadata": { "annotations": annotations } } } })).await?;
         let both = [player.request(&victim, REQUESTER).await?, player.request(&victim, "acme.io/descheduler").await?];
-        eviction(ns, player, &victim, "is taken up", is_taken_up).await?;
+        eviction(ns, player, &victim, "has a heartbeat", is_taken_up).await?;
         hold_in_phase(ns, &victim, "Active").await?;
         player.withdraw(&both[0]).await?;
         let one_left = |eviction: &Value| eviction["status"].to_string().contains("Withdrawn");
-        eviction(ns, player, &victim, "is wanted by one", one_left).await?;
+        eviction(ns, player, &victim, "has one requester left", one_left).await?;
         ensure!(hold_of(ns, &victim).await?["status"]["phase"] == "Active");
         // Deleting a request withdraws it as well.
         player.delete(&both[1]).await?;
         let last = eviction(ns, player, &victim, "is cancelled", is_cancelled).await?;
         ensure!(report(&last, RESPONDER)?.0 == "Canceled", "{last}");
-        ns.eventually("the hold is forgotten", SOON, async || {
+        ns.eventually("the hold is deleted", SOON, async || {
             let holds = holds(ns).await?;
             ensure!(holds.is_empty(), "{holds:?}");
             Ok(())

@@ -1,4 +1,4 @@
-//! A drain that is given up is over after `abandonAfter`, and the next one is held anew.
+//! An abandoned drain ends after `abandonAfter`, and the next drain starts a new hold.
 
 use anyhow::ensure;
 use belay_e2e::node_agent::SIMULATED;
@@ -11,7 +11,7 @@ use crate::setbacks::stage::{
 };
 use crate::support::{SOON, condition, hold_in_phase, hold_of, policy, protected, protected_web};
 
-/// Waits, by a watch, until the one hold is history.
+/// Watches the namespace's only hold until it is `Completed`.
 async fn drain_is_over(ns: &Namespace) -> anyhow::Result<()> {
     let args = ["wait", "evictionholds", "--all", "--for=jsonpath={.status.phase}=Completed", "--timeout=-1s"];
     let exit = ns.kubectl(args).start().await?.exit(ABANDONED_WITHIN).await?;
@@ -19,7 +19,7 @@ async fn drain_is_over(ns: &Namespace) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The next request is held, by a hold of its own, and one request is enough for its handover.
+/// Checks that the next eviction starts a new hold, and that a single request is enough to complete the handover.
 async fn held_anew(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<()> {
     held_with(ns, victim, "belay: holding").await?;
     hold_in_phase(ns, victim, "Active").await?;
@@ -32,7 +32,7 @@ fn expired_and_drained_again(name: &str, spec: &str) {
         held_with(ns, &victim, "belay: holding").await?;
         ends_as(ns, &victim, "Expired").await?;
         condition(ns, "web", "Protected", "False", "Released").await?;
-        rehearsal_says(ns, &victim, "was released in this drain (Expired").await?;
+        rehearsal_says(ns, &victim, "is allowed because its handover failed (Expired").await?;
         ns.apply(&policy("web", spec)).await?;
         drain_is_over(ns).await?;
         protected(ns, "web").await?;
@@ -60,15 +60,15 @@ fn a_pod_whose_surge_expired_is_held_in_its_next_drain() {
 fn a_restart_without_a_node_is_withdrawn_when_nobody_asks_any_more() {
     setback("given-up", async |ns: &Namespace| {
         let (web, victim) = without_room(ns.web("web"), "").await?;
-        held_with(ns, &victim, "no node fits").await?;
+        held_with(ns, &victim, "is unschedulable").await?;
         drain_is_over(ns).await?;
-        ensure!(ends_as(ns, &victim, "Abandoned").await?.contains("withdrawn"));
+        ensure!(ends_as(ns, &victim, "Abandoned").await?.contains("rolling back the restart"));
         at_rest(ns, &web, 1).await?;
         held_anew(ns, &victim).await
     });
 }
 
-/// A node takes the replacement and never starts it, as a kubelet does that waits for a volume or an image.
+/// Binds the replacement pod to a node that never starts it, like a kubelet that is waiting for a volume or an image.
 async fn node_that_starts_nothing(ns: &Namespace) -> anyhow::Result<()> {
     let node = format!("{}-idle", ns.name());
     ns.apply(
@@ -103,10 +103,10 @@ fn a_restart_that_waits_for_the_old_pods_volume_says_so_and_is_withdrawn() {
         });
         let (web, victim) = without_room(web, "").await?;
         condition(ns, "web", "ZeroDowntimeUpdateStrategy", "False", "ReadWriteOnceVolume").await?;
-        held_with(ns, &victim, "no node fits").await?;
+        held_with(ns, &victim, "is unschedulable").await?;
         node_that_starts_nothing(ns).await?;
-        held_with(ns, &victim, "ReadWriteOnce volume of PersistentVolumeClaim data").await?;
-        status_says(ns, "is held now").await?;
+        held_with(ns, &victim, "waiting for ReadWriteOnce PersistentVolumeClaim data").await?;
+        status_says(ns, &format!("the handover of {} is blocked", victim.name)).await?;
         drain_is_over(ns).await?;
         at_rest(ns, &web, 1).await?;
         ensure!(web.only_pod().await?.uid == victim.uid);
@@ -118,11 +118,11 @@ fn a_restart_that_waits_for_the_old_pods_volume_says_so_and_is_withdrawn() {
 fn a_replacement_that_is_only_slow_is_left_to_come() {
     setback("slow", async |ns: &Namespace| {
         let (web, victim) = without_room(ns.web("web"), "readinessDeadlineSeconds: 120").await?;
-        held_with(ns, &victim, "no node fits").await?;
+        held_with(ns, &victim, "is unschedulable").await?;
         node_that_starts_nothing(ns).await?;
         drain_is_over(ns).await?;
         let message = ends_as(ns, &victim, "Expired").await?;
-        ensure!(!message.contains("withdrawn") && web.complete().await.is_err(), "{message}");
+        ensure!(!message.contains("rolling back the restart") && web.complete().await.is_err(), "{message}");
         Ok(())
     });
 }
@@ -136,12 +136,12 @@ fn what_began_by_itself_and_failed_begins_again_when_the_node_has_stayed_in_betw
         ends_as(ns, &victim, "Expired").await?;
         web.available(SOON).await?;
         ns.apply(&policy("web", "trigger: OnDoom")).await?;
-        ns.throughout("nothing begins", A_WHILE, async || {
+        ns.throughout("no handover starts", A_WHILE, async || {
             ensure!(hold_of(ns, &victim).await?["status"]["phase"] == "Released");
             Ok(())
         })
         .await?;
-        rehearsal_says(ns, &victim, "about to be restarted").await?;
+        rehearsal_says(ns, &victim, "waiting for Belay to restart").await?;
         ns.uncordon(&victim.node).await?;
         hold_in_phase(ns, &victim, "Completed").await?;
         ns.cordon(&victim.node).await?;

@@ -10,10 +10,10 @@ use crate::setbacks::stage::{
 };
 use crate::support::{SOON, protected_web};
 
-/// Of the releases `first`, `good` and `bad` each has one revision, and an undo brings the good one.
+/// Checks that the versions `first`, `good` and `bad` have one revision each, and that an undo restores `good`.
 async fn undo_brings_the_good_release(ns: &Namespace, web: &Workload) -> anyhow::Result<()> {
     web.available(SOON).await?;
-    ns.eventually("each release has one revision", SOON, async || {
+    ns.eventually("each version has one revision", SOON, async || {
         let sets = web.replica_sets().await?.len();
         ensure!(sets == 3, "there are {sets}");
         Ok(())
@@ -70,10 +70,10 @@ fn a_budget_finds_the_owner_of_the_old_pod_for_as_long_as_that_takes_to_end() {
             ensure!(sets == count, "there are {sets}");
             Ok(())
         };
-        ns.throughout("its ReplicaSet stays", A_WHILE, async || has_sets(2).await).await?;
+        ns.throughout("the old ReplicaSet is kept", A_WHILE, async || has_sets(2).await).await?;
         ns.kubectl(["wait", "pdb/web", "--for=condition=DisruptionAllowed", "--timeout=60s"]).ok().await?;
         ns.kubectl(["delete", "pod", &victim.name, "--grace-period=0", "--force"]).ok().await?;
-        ns.eventually("its ReplicaSet has gone with it", SOON, async || has_sets(1).await).await
+        ns.eventually("the old ReplicaSet is deleted", SOON, async || has_sets(1).await).await
     });
 }
 
@@ -96,17 +96,17 @@ fn an_undo_neither_leaves_a_surge_standing_nor_brings_an_old_one_back() {
         let (web, _) = protected_web(ns.web("web"), "handover: Scale").await?;
         let victim = released(&web, "bad").await?;
         ns.cordon(&victim.node).await?;
-        held_with(ns, &victim, "no node fits").await?;
+        held_with(ns, &victim, "is unschedulable").await?;
         rollout(ns, "undo").await?;
         stays_held(ns, &victim).await?;
         ns.nodes(1).await?;
         at_rest(ns, &web, 1).await?;
 
-        // The ReplicaSets of both releases may still say "raised from one to two".
+        // The ReplicaSets of both versions may still have the record of a surge from one replica to two.
         web.scale(2).await?;
         for _ in 0..2 {
             rollout(ns, "undo").await?;
-            ns.throughout("the number is the user's", A_WHILE, async || at_rest(ns, &web, 2).await).await?;
+            ns.throughout("the user's replica count is kept", A_WHILE, async || at_rest(ns, &web, 2).await).await?;
         }
         Ok(())
     });
@@ -120,7 +120,7 @@ fn what_a_deleted_autoscaler_had_raised_is_put_back() {
         ns.kubectl(["autoscale", "deployment/web", "--min=1", "--max=4"]).ok().await?;
         crate::setbacks::stage::status_says(ns, "HorizontalPodAutoscaler").await?;
         ns.cordon(&victim.node).await?;
-        held_with(ns, &victim, "no node fits").await?;
+        held_with(ns, &victim, "is unschedulable").await?;
         surge::begun(ns, "horizontalpodautoscaler", "web").await?;
         stays_held(ns, &victim).await?;
         ns.kubectl(["delete", "horizontalpodautoscaler/web"]).ok().await?;

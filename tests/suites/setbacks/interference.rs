@@ -1,4 +1,4 @@
-//! A hold that has begun goes on until another pod is available, whatever happens to the Deployment meanwhile.
+//! A hold lasts until another pod is available, even if the Deployment changes in the meantime.
 
 use anyhow::ensure;
 use belay_e2e::world::{Namespace, PodInfo, Workload};
@@ -6,11 +6,11 @@ use belay_e2e::world::{Namespace, PodInfo, Workload};
 use crate::setbacks::stage::{ends_as, handed_over_with_room, held_with, rollout, setback, stays_held, without_room};
 use crate::support::{events_with, evict_until_it_passes, hold_in_phase};
 
-/// Does something while the replacement waits for a node; the pod stays held, and is handed over when there is one.
+/// Runs an action while the replacement is unschedulable. The pod must stay held until a node is added.
 fn goes_on_after(name: &str, deed: impl AsyncFnOnce(&Namespace, &Workload, &PodInfo) -> anyhow::Result<()>) {
     setback(name, async |ns: &Namespace| {
         let (web, victim) = without_room(ns.web("web"), "").await?;
-        held_with(ns, &victim, "no node fits").await?;
+        held_with(ns, &victim, "is unschedulable").await?;
         deed(ns, &web, &victim).await?;
         stays_held(ns, &victim).await?;
         handed_over_with_room(ns, &victim).await
@@ -54,7 +54,7 @@ fn a_pod_that_is_opted_out_and_in_again_is_held_again() {
         web.available(crate::support::SOON).await?;
         ns.kubectl(["annotate", "deployment/web", "belay.dev/handover-"]).ok().await?;
         crate::support::protected(ns, "web").await?;
-        held_with(ns, victim, "no node fits").await?;
+        held_with(ns, victim, "is unschedulable").await?;
         hold_in_phase(ns, victim, "Active").await.map(drop)
     });
 }
@@ -66,13 +66,13 @@ fn the_second_undo_has_the_last_word() {
         for told in ["HandoverStarted", "RestartRenewed"] {
             held_with(ns, &victim, "belay: holding").await?;
             events_with(ns, "web", &[told]).await?;
-            held_with(ns, &victim, "no node fits").await?;
+            held_with(ns, &victim, "is unschedulable").await?;
             rollout(ns, "undo").await?;
         }
         ends_as(ns, &victim, "Reverted").await?;
         events_with(ns, "web", &["HandoverFailed"]).await?;
         let annotations = web.deployment().await?.spec.template.metadata.and_then(|meta| meta.annotations);
-        ensure!(!annotations.unwrap_or_default().contains_key("belay.dev/restart"), "it was fought over");
+        ensure!(!annotations.unwrap_or_default().contains_key("belay.dev/restart"), "Belay restarted it a third time");
         evict_until_it_passes(ns, &victim).await
     });
 }

@@ -1,4 +1,4 @@
-//! Workloads of which two copies must never run.
+//! Workloads with the Recreate strategy, which must never run two pods concurrently.
 
 use anyhow::{Context as _, ensure};
 use belay_e2e::world::{Namespace, PodInfo, Workload};
@@ -22,7 +22,7 @@ fn a_pod_that_is_not_ready_ends_before_the_next_one_starts() {
     setback("unready", async |ns: &Namespace| {
         let (web, victim) = running_and_not_ready(ns).await?;
         held_with(ns, &victim, "strategy Recreate").await?;
-        let pods = ns.eventually("the next one is there", SOON, async || {
+        let pods = ns.eventually("the replacement pod exists", SOON, async || {
             let pods = web.pods().await?;
             ensure!(pods.iter().any(|pod| pod.uid != victim.uid));
             Ok(pods)
@@ -38,7 +38,7 @@ fn a_pod_on_a_node_that_does_not_answer_passes() {
     setback("unreachable", async |ns: &Namespace| {
         let (_, victim) = running_and_not_ready(ns).await?;
         ensure!(explained(ns, &victim).await?["eviction"]["held"] == true);
-        // An effect that the node lifecycle controller leaves alone on a node that it hears from.
+        // The node lifecycle controller does not remove a taint with this effect from a healthy node.
         ns.kubectl(["taint", "node", &victim.node, "node.kubernetes.io/unreachable:PreferNoSchedule"]).ok().await?;
         ensure!(explained(ns, &victim).await?["eviction"]["reason"] == "NotReady");
         ensure!(evict(ns, &victim.name).await?.is_none());
@@ -52,8 +52,8 @@ fn a_cordon_alone_restarts_nothing_and_a_removers_taint_does() {
         ns.nodes(2).await?;
         let (_, victim) = protected_web(ns.web("web").recreate(), "trigger: OnDoom").await?;
         ns.cordon(&victim.node).await?;
-        ns.throughout("nothing begins", A_WHILE, async || {
-            ensure!(holds(ns).await?.is_empty(), "a handover has");
+        ns.throughout("no handover starts", A_WHILE, async || {
+            ensure!(holds(ns).await?.is_empty(), "a hold was created");
             Ok(())
         })
         .await?;

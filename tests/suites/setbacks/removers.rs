@@ -1,4 +1,4 @@
-//! AKS, kured and Karpenter, as their sources have them.
+//! The behavior of AKS, kured and Karpenter, reproduced from their sources.
 
 use anyhow::{Context as _, bail, ensure};
 use belay_e2e::world::{Namespace, PodInfo};
@@ -21,7 +21,7 @@ fn an_advisory_of_aks_shortens_no_hold_and_a_preemption_does_by_its_own_time() {
     setback("aks", async |ns: &Namespace| {
         let (_, victim) = without_room(ns.web("web"), "").await?;
         preemption(ns, &victim.node, "SpotRebalanceRecommendation Advisory: . For more information").await?;
-        held_with(ns, &victim, "no node fits").await?;
+        held_with(ns, &victim, "is unschedulable").await?;
         let hold = hold_in_phase(ns, &victim, "Active").await?;
         let time = |field: &str| serde_json::from_value::<Timestamp>(hold["spec"][field].clone());
         ensure!(time("deadline")?.duration_since(time("requestedAt")?).as_secs() == 600, "{hold}");
@@ -46,7 +46,7 @@ fn who_asks_without_a_pause_is_told_to_make_one() {
     setback("hasty", async |ns: &Namespace| {
         let (_, victim) = without_room(ns.web("web"), "").await?;
         ensure!(retry_after(ns, &victim).await? == 0);
-        ns.eventually("it is told to wait", SOON, async || {
+        ns.eventually("the denial sets Retry-After", SOON, async || {
             ensure!(retry_after(ns, &victim).await? == 5);
             Ok(())
         })
@@ -62,7 +62,7 @@ fn a_pod_that_karpenter_would_not_evict_is_told_of() {
             deployment.spec.template.spec.get_or_insert_default().tolerations.get_or_insert_default().push(all);
         });
         let (_, pod) = without_room(web, "").await?;
-        status_says(ns, "Karpenter neither evicts them nor waits for them").await?;
+        status_says(ns, "Karpenter removes their nodes without evicting them first").await?;
         let explained = explained(ns, &pod).await?;
         let mut removers = explained["removers"].as_array().into_iter().flatten();
         let karpenter = removers.find(|one| one["remover"] == "Karpenter").context("no Karpenter")?;

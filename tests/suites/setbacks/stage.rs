@@ -1,4 +1,4 @@
-//! The stage of these tests, and their words.
+//! The shared Belay installation and helpers for these tests.
 
 use std::time::Duration;
 
@@ -8,13 +8,13 @@ use serde_json::{Value, json};
 
 use crate::support::{SOON, evict, hold_of, protected_web};
 
-/// `abandonAfter` here, and time for a busy machine.
+/// `abandonAfter` in these tests, plus a margin for a loaded machine.
 pub(crate) const ABANDONED_WITHIN: Duration = Duration::from_secs(270 + 120);
 
-/// For looks at what must not change.
+/// How long to check that something does not change.
 pub(crate) const A_WHILE: Duration = Duration::from_secs(4);
 
-/// A test in a namespace of its own, with the Belay that all of them share.
+/// Runs a test in its own namespace with the shared Belay installation.
 pub(crate) fn setback(name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>) {
     test_on(&Cluster::shared("setbacks"), name, async |ns: &Namespace| {
         let hold = json!({ "scale": { "abandonAfter": "4m30s" }, "doom": { "signalStability": "1s" } });
@@ -23,7 +23,7 @@ pub(crate) fn setback(name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::
     });
 }
 
-/// A protected pod on the only node, which is cordoned: no replacement comes until the test makes room.
+/// Creates a protected pod and cordons the only node. Replacement pods are unschedulable until the test adds a node.
 pub(crate) async fn without_room(web: Web<'_>, spec: &str) -> anyhow::Result<(Workload, PodInfo)> {
     let ns = web.namespace();
     ns.nodes(1).await?;
@@ -32,23 +32,25 @@ pub(crate) async fn without_room(web: Web<'_>, spec: &str) -> anyhow::Result<(Wo
     Ok((web, victim))
 }
 
-/// Asks for the eviction until its refusal has these words. It must not pass meanwhile.
+/// Requests the eviction until the denial contains `words`. Fails if the eviction is allowed.
 pub(crate) async fn held_with(ns: &Namespace, victim: &PodInfo, words: &str) -> anyhow::Result<()> {
-    let what = format!("the refusal says {words:?}");
+    let what = format!("the denial contains {words:?}");
     let refusal = ns.eventually(&what, SOON, async || {
         let refusal = evict(ns, &victim.name).await?;
         ensure!(refusal.as_ref().is_none_or(|refusal| refusal.contains(words)), "{refusal:?}");
         Ok(refusal)
     });
-    refusal.await?.map(drop).with_context(|| format!("the eviction of {} passed", victim.name))
+    refusal.await?.map(drop).with_context(|| format!("the eviction of {} was allowed", victim.name))
 }
 
 pub(crate) async fn stays_held(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<()> {
-    ns.throughout("the pod is held", A_WHILE, async || evict(ns, &victim.name).await?.map(drop).context("it passed"))
-        .await
+    ns.throughout("the pod is held", A_WHILE, async || {
+        evict(ns, &victim.name).await?.map(drop).context("the eviction was allowed")
+    })
+    .await
 }
 
-/// Waits until the hold has ended, which must be so; answers its message.
+/// Waits until the hold has ended, checks its outcome, and returns its message.
 pub(crate) async fn ends_as(ns: &Namespace, victim: &PodInfo, outcome: &str) -> anyhow::Result<String> {
     let status = ns.eventually("the hold has ended", SOON, async || {
         let status = hold_of(ns, victim).await?["status"].take();
@@ -60,15 +62,15 @@ pub(crate) async fn ends_as(ns: &Namespace, victim: &PodInfo, outcome: &str) -> 
     Ok(status["message"].to_string())
 }
 
-/// Makes room, and the pod is handed over.
+/// Adds a node and waits until the pod is handed over.
 pub(crate) async fn handed_over_with_room(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<()> {
     ns.nodes(1).await?;
     ends_as(ns, victim, "HandedOver").await.map(drop)
 }
 
-/// Waits until the Deployment is rolled out with so many replicas and nothing of a surge.
+/// Waits until the Deployment is rolled out with `replicas` replicas and has no surge label or annotation.
 pub(crate) async fn at_rest(ns: &Namespace, web: &Workload, replicas: i32) -> anyhow::Result<()> {
-    ns.eventually("the Deployment is at rest", SOON, async || {
+    ns.eventually("the Deployment is rolled out without a surge", SOON, async || {
         let deployment = web.complete().await?;
         let marks = [deployment.metadata.labels, deployment.metadata.annotations];
         ensure!(!marks.iter().flatten().any(|marks| marks.contains_key("belay.dev/surge")), "{marks:?}");
@@ -78,9 +80,9 @@ pub(crate) async fn at_rest(ns: &Namespace, web: &Workload, replicas: i32) -> an
     .await
 }
 
-/// Waits until the policy's status has these words.
+/// Waits until the policy's status contains `words`.
 pub(crate) async fn status_says(ns: &Namespace, words: &str) -> anyhow::Result<()> {
-    ns.eventually(&format!("the policy says {words:?}"), SOON, async || {
+    ns.eventually(&format!("the policy's status contains {words:?}"), SOON, async || {
         let status = ns.get("handoverpolicy", "web").await?["status"].to_string();
         ensure!(status.contains(words), "{status}");
         Ok(())
@@ -88,9 +90,9 @@ pub(crate) async fn status_says(ns: &Namespace, words: &str) -> anyhow::Result<(
     .await
 }
 
-/// Waits until a rehearsal of the drain and `belay explain pod` both have these words.
+/// Waits until the output of a dry-run drain contains `words`, and checks that `belay explain pod` does too.
 pub(crate) async fn rehearsal_says(ns: &Namespace, pod: &PodInfo, words: &str) -> anyhow::Result<()> {
-    ns.eventually(&format!("the rehearsal says {words:?}"), SOON, async || {
+    ns.eventually(&format!("the dry run reports {words:?}"), SOON, async || {
         let exit = ns.drain(&pod.node, &["--dry-run=server"]).await?.exit(SOON).await?;
         ensure!(exit.text().contains(words), "{exit}");
         Ok(())
@@ -106,12 +108,12 @@ pub(crate) async fn explained(ns: &Namespace, pod: &PodInfo) -> anyhow::Result<V
     Ok(serde_json::from_str(&belay_e2e::world::Belay::of(ns.cluster()).run(args).await?.ok().await?)?)
 }
 
-/// `kubectl rollout VERB` of the Deployment.
+/// Runs `kubectl rollout VERB` on the Deployment.
 pub(crate) async fn rollout(ns: &Namespace, verb: &str) -> anyhow::Result<String> {
     ns.kubectl(["rollout", verb, "deployment/web"]).ok().await
 }
 
-/// Rolls a release out to its end; answers its pod.
+/// Rolls out a version, waits until it is available, and returns its pod.
 pub(crate) async fn released(web: &Workload, version: &str) -> anyhow::Result<PodInfo> {
     web.release(version).await?;
     web.available(SOON).await?;

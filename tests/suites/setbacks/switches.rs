@@ -1,4 +1,4 @@
-//! The eviction hold, and Scale alone, are switched off in the middle of a surge.
+//! Disabling the eviction hold, or only Scale handovers, during a surge.
 
 use anyhow::ensure;
 use belay_e2e::world::{Namespace, USERS, test_alone};
@@ -12,13 +12,13 @@ fn a_hold_that_a_switch_has_ended_counts_for_nothing_and_restart_needs_no_right_
     test_alone("switches", async |ns: &Namespace| {
         let belay = ns.cluster().install_belay(json!({})).await?;
         let (web, victim) = without_room(ns.web("web"), "handover: Scale").await?;
-        held_with(ns, &victim, "no node fits").await?;
+        held_with(ns, &victim, "is unschedulable").await?;
         belay.upgrade(json!({"evictionHold": {"enabled": false}})).await?;
         at_rest(ns, &web, 1).await?;
-        ensure!(holds(ns).await?.is_empty(), "its hold is left");
+        ensure!(holds(ns).await?.is_empty(), "the hold was not deleted");
         belay.upgrade(json!({"evictionHold": {"enabled": true}})).await?;
-        rehearsal_says(ns, &victim, "about to be added").await?;
-        held_with(ns, &victim, "no node fits").await?;
+        rehearsal_says(ns, &victim, "waiting for Belay to add a surge replica").await?;
+        held_with(ns, &victim, "is unschedulable").await?;
 
         belay.upgrade(json!({"evictionHold": {"scale": {"enabled": false}}})).await?;
         condition(ns, "web", "Protected", "False", "ScaleDisabled").await?;
@@ -32,7 +32,7 @@ fn a_hold_that_a_switch_has_ended_counts_for_nothing_and_restart_needs_no_right_
         }
         ns.apply(&policy("web", "handover: Restart")).await?;
         protected(ns, "web").await?;
-        held_with(ns, &victim, "no node fits").await?;
+        held_with(ns, &victim, "is unschedulable").await?;
         hold_in_phase(ns, &victim, "Active").await?;
         handed_over_with_room(ns, &victim).await?;
         web.available(SOON).await.map(drop)

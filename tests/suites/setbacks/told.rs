@@ -1,4 +1,4 @@
-//! What fails is told where people look: at the drainer, in an Event, in the policy's status.
+//! Failures are reported to the eviction client, in an Event, and in the policy's status.
 
 use anyhow::ensure;
 use belay_e2e::world::{FROZEN, Namespace, PodInfo};
@@ -46,10 +46,10 @@ fn a_quota_is_named_and_leaves_no_stuck_rollout() {
 fn a_pod_that_somebody_deletes_in_mid_hold_is_no_success() {
     setback("deleted", async |ns: &Namespace| {
         let (_, victim) = without_room(ns.web("web"), "").await?;
-        held_with(ns, &victim, "no node fits").await?;
+        held_with(ns, &victim, "is unschedulable").await?;
         ns.kubectl(["delete", "pod", &victim.name, "--wait=false"]).ok().await?;
         ends_as(ns, &victim, "VictimGone").await?;
-        status_says(ns, "removed by somebody else").await
+        status_says(ns, "another client deleted the pod").await
     });
 }
 
@@ -59,7 +59,7 @@ fn an_annotation_that_protects_nothing_is_told_of() {
         ns.nodes(1).await?;
         let web = ns.web("web").annotation("belay.dev/handover", "true").create().await?;
         let pod = web.available(SOON).await?.spec.template.spec;
-        rehearsal_says(ns, &web.only_pod().await?, "write Restart, Scale or Off").await?;
+        rehearsal_says(ns, &web.only_pod().await?, "must be Restart, Scale or Off").await?;
         events_with(ns, "web", &["HandoverAnnotationIgnored"]).await?;
 
         let labels = json!({"app": "db"});
@@ -70,7 +70,7 @@ fn an_annotation_that_protects_nothing_is_told_of() {
             &json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": metadata, "spec": spec}).to_string(),
         )
         .await?;
-        rehearsal_says(ns, &ns.ready("db-0", SOON).await?, "a StatefulSet is not handed over").await?;
+        rehearsal_says(ns, &ns.ready("db-0", SOON).await?, "handovers do not support StatefulSets").await?;
         events_with(ns, "db", &["HandoverAnnotationIgnored"]).await.map(drop)
     });
 }
