@@ -1,5 +1,5 @@
-//! The ConsolidationPlan from installation to uninstall, on a dedicated control plane. The tests use node groups instead
-//! of Karpenter NodePools.
+//! The ConsolidationPlan from installation to uninstall, on a dedicated control plane. The tests use node groups
+//! instead of Karpenter NodePools.
 
 mod costs;
 mod stage;

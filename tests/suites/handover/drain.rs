@@ -161,7 +161,7 @@ fn a_stand_in_counts_only_after_min_ready_seconds() {
         let ready = ready_since(&now[0].pod).context("the surge pod is not ready")?;
         let served = asked.duration_since(ready);
         // Both timestamps have a resolution of one second.
-        ensure!(served.as_secs() >= 8, "the pod was deleted {served:#} after the surge pod was ready: {asked}, {ready}");
+        ensure!(served.as_secs() >= 8, "deleted {served:#} after the surge pod was ready: {asked}, {ready}");
         scene.ensure_served().await
     });
 }
