@@ -2,7 +2,6 @@
 
 #![expect(clippy::expect_used, reason = "a helper fails its test by panicking")]
 #![allow(
-    missing_docs,
     clippy::missing_panics_doc,
     clippy::return_self_not_must_use,
     reason = "only tests call this code"
