@@ -113,7 +113,8 @@ impl Release<'_> {
                 if !dry_run {
                     tracing::warn!(
                         %message,
-                        "cannot delete the ValidatingWebhookConfiguration; evictions reach Belay until you delete it"
+                        "cleanup cannot delete Belay's ValidatingWebhookConfiguration; the API server sends evictions \
+                         to the webhook until you delete it with kubectl"
                     );
                 }
                 true

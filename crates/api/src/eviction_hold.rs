@@ -187,7 +187,7 @@ pub enum HoldPhase {
 /// replacing the pod. NotNeeded: there was nothing left to wait for, for example because protection was disabled.
 /// VictimGone: another client removed the pod or its workload. Expired: the deadline passed. Failed: the rollout
 /// failed. Reverted: another client reverted Belay's change twice. Abandoned: eviction requests stopped before the
-/// surge pod was available. JobEnded: the pod's job finished. Retired: the idle pod was removed through its owner.
+/// new pod was available. JobEnded: the pod's job finished. Retired: the idle pod was removed through its owner.
 #[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq, JsonSchema)]
 pub enum HoldOutcome {
     /// A replacement pod is available, or a rollout is replacing the pod.

@@ -149,7 +149,7 @@ impl Controller {
         let mut told = self.remembered.told.lock();
         if told.trouble != trouble {
             if let Some(trouble) = &trouble {
-                tracing::warn!(error = %trouble, "cannot update pod deletion costs");
+                tracing::warn!(error = %trouble, "cannot update pod deletion costs; until the error is fixed, scale-downs may not empty nodes in order");
                 self.shared.applier.publish_distinct_event(&self.own_pod.event(
                     true,
                     "RankingFailed",

@@ -117,7 +117,8 @@ impl Controller {
             if !self.executes && matches!(error, ApplyError::Forbidden { .. }) {
                 tracing::warn!(
                     %error,
-                    "missing permission to clean up an unfinished consolidation in Advise mode; run `belay cleanup`"
+                    "missing permission to remove the taints and labels of an unfinished consolidation, because \
+                     consolidation.mode is no longer Execute; run `belay cleanup` with your own credentials"
                 );
                 return Requeue::After(WITHOUT_RIGHTS);
             }

@@ -263,7 +263,7 @@ impl Controller {
                     );
                 }
                 Action::Scale { replicas, .. } => {
-                    tracing::info!(workload = %key, replicas, "scaled the Deployment along with its autoscaler");
+                    tracing::info!(workload = %key, replicas, "set the Deployment's replicas to match the autoscaler minimum that Belay changed for a handover");
                 }
                 Action::DeleteReplicaSet { set } => {
                     tracing::info!(workload = %key, set = %set.name, "deleted an empty ReplicaSet left by a handover");

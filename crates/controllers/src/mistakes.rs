@@ -24,7 +24,7 @@ async fn report(shared: &Shared, config: &Config, own_pod: &OwnPod) {
     }
     let (schemas, unread) = schemas::read(&shared.client, config.owner_kinds().collect()).await;
     for unread in unread {
-        tracing::info!(%unread, "cannot read an owner kind's schema; not checking the fields that busy rules read from it");
+        tracing::info!(%unread, "cannot read the schema of a pod owner's kind; busy rules still apply, but their field names are not validated");
     }
     for mistake in config.mistakes(&schemas) {
         tracing::warn!(%mistake, "found a mistake in the configuration; using the configuration unchanged");

@@ -251,16 +251,16 @@ impl Unsupported {
             Self::Paused => "the Deployment is paused and cannot roll out a replacement pod; \
                  run `kubectl rollout resume` to restore protection"
                 .to_owned(),
-            Self::ZeroReplicas => "the Deployment has zero replicas; there is nothing to hand over".to_owned(),
+            Self::ZeroReplicas => "the Deployment has zero replicas; there is no pod to protect".to_owned(),
             Self::MoreThanOneReplica(replicas) => format!(
                 "the Deployment has {replicas} replicas, but handover: Restart supports only one because it replaces \
-                 every pod; set handover: Scale, or use a PodDisruptionBudget"
+                 every pod; set handover: Scale in its HandoverPolicy, or use a PodDisruptionBudget"
             ),
             Self::LossyStrategy => "the Deployment's rollout strategy deletes its only pod before the replacement is \
                  available; set maxUnavailable: 0 and maxSurge: 1"
                 .to_owned(),
-            Self::Recreate => "the Deployment's Recreate strategy rules out the extra pod that Scale adds; \
-                 set handover: Restart, or use RollingUpdate if two pods can run concurrently"
+            Self::Recreate => "Belay cannot add a replica because the Deployment's strategy is Recreate; \
+                 use RollingUpdate if two pods can run concurrently, or set handover: Restart in its HandoverPolicy"
                 .to_owned(),
             Self::AutoscalerAtMaximum(maximum) => format!(
                 "the Deployment's autoscaler is at its maximum of {maximum} replicas, so no surge pod can be added; \
@@ -270,7 +270,7 @@ impl Unsupported {
                  evictionHold.scale.enabled); set handover: Restart for one replica, or use a PodDisruptionBudget"
                 .to_owned(),
             Self::RolloutNeedsScale => {
-                "a restart would run all steps of the Argo Rollout; set handover: Scale".to_owned()
+                "a restart would run all steps of the Argo Rollout; set handover: Scale in its HandoverPolicy".to_owned()
             }
             Self::RolloutInProgress => "the Argo Rollout is between two revisions and could add the surge pod to \
                  either; promote it or return to the stable revision to restore protection"

@@ -257,7 +257,7 @@ fn protected(policy: &PolicyView, targets: &[Target<'_>]) -> Condition {
     let both: Vec<_> = by_restart.into_iter().chain(by_scale).collect();
     let by_itself = match policy.settings.trigger {
         Trigger::OnEviction => "",
-        Trigger::OnNodeRemoval => "; a handover also starts automatically when a pod's node is about to be removed",
+        Trigger::OnNodeRemoval => "; Belay also replaces a pod without an eviction when its node is about to be removed",
     };
     let promise = format!(
         "{}, for at most {}s per drain{by_itself}",

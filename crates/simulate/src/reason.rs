@@ -28,11 +28,11 @@ macro_rules! reasons {
 }
 
 reasons! {
-    /// The node is cordoned.
+    /// The node is cordoned. In a plan, also if the node is within its `consolidateAfter`, or if no other node remains.
     Unschedulable,
     /// The node has a taint that the pod does not tolerate.
     Taints,
-    /// The node does not match the pod's node selector or node affinity.
+    /// The node does not match the pod's node selector or node affinity, or `--destinations` excludes it.
     NodeAffinity,
     /// Another pod on the node uses a host port that the pod needs.
     HostPorts,
@@ -40,7 +40,7 @@ reasons! {
     Resources,
     /// The node has reached its volume attachment limit.
     VolumeLimits,
-    /// One of the pod's volumes is not available on the node.
+    /// One of the pod's volumes is not available on the node, because it is in another zone or local to another node.
     VolumeAffinity,
     /// The node would violate the pod's topology spread constraints.
     TopologySpread,
@@ -48,59 +48,72 @@ reasons! {
     PodAffinity,
     /// The node would violate the pod anti-affinity of this pod or of another pod.
     PodAntiAffinity,
-    /// The devices that the pod requests do not exist on the node or are in use.
+    /// The devices that the pod requests do not exist on the node or are in use. With `--search Prefixes`, this applies
+    /// to every pod that requests devices.
     Devices,
     /// The pod has a scheduling gate.
     SchedulingGates,
-    /// A ResourceClaim or ResourceClaimTemplate that the pod uses is missing or is being deleted.
+    /// A ResourceClaim or ResourceClaimTemplate that the pod uses is missing, is being deleted, or is not in the input.
+    /// Create it, or add it to the input.
     ClaimNotFound,
-    /// A PersistentVolumeClaim or PersistentVolume that the pod uses is missing or unusable.
+    /// A PersistentVolumeClaim or PersistentVolume that the pod uses is missing, is unusable, or is not in the input.
     VolumeNotFound,
     /// The NodePool's limits do not allow another node.
     PoolLimits,
-    /// No suitable instance type is known or available.
+    /// No instance type that the pools can launch is large enough and available, or `--isolation` allows none.
     NoInstanceType,
-    /// The replacement node is not cheaper than the nodes that it would replace.
+    /// The replacement node is not cheaper than the nodes that it would replace, or its price is unknown.
     NotCheaper,
     /// The pods would need more than one replacement node.
     SeveralNewNodes,
-    /// The node is being removed.
+    /// The node is being deleted, or has a taint with which Karpenter, Cluster Autoscaler or Belay marks its removal.
     Deleting,
     /// The node is not initialized yet.
     Uninitialized,
-    /// Karpenter has nominated the node for a pending pod.
+    /// A Karpenter Event from the last 20 seconds nominates the node for a pending pod.
     Nominated,
-    /// The node does not belong to a known NodePool or node group.
+    /// The node has no label for its NodePool or node group, or its NodePool or NodeClaim no longer exists.
     NoNodePool,
-    /// The node's NodePool has a fixed number of nodes.
+    /// The node's NodePool has a fixed number of nodes, or the node runs the control plane.
     StaticPool,
-    /// The node's instance type, zone or capacity type is unknown.
+    /// A Karpenter node lacks the label for its instance type, zone or capacity type. With `--search Prefixes`, also if
+    /// Karpenter cannot launch its instance type.
     UnknownInstanceType,
-    /// The node runs only DaemonSet and static pods.
+    /// The node runs only DaemonSet and static pods, or Karpenter treats it as empty because its pods have very low
+    /// deletion costs. It needs no plan and can receive pods. The diagnosis reports whether an autoscaler removes it.
     Empty,
-    /// The NodePool's `consolidationPolicy` does not allow removing the node.
+    /// The NodePool's `consolidationPolicy` is `WhenEmpty`. Or it is `Balanced`, and the savings are too small for the
+    /// pods that would be disrupted. That check is skipped if prices are unknown.
     Policy,
     /// Pods were added to or removed from the node within `consolidateAfter`, or `consolidateAfter` is `Never`.
     ConsolidateAfter,
-    /// An annotation on the node or on one of its pods blocks disruption.
+    /// The node or one of its pods has `karpenter.sh/do-not-disrupt`. The controller also reports this for a busy pod.
+    /// In a node group, it also covers the Cluster Autoscaler annotations `scale-down-disabled`, and `safe-to-evict`
+    /// with `"false"` or `"on-completion"` unless the pod's priority is below -10.
     DoNotDisrupt,
     /// A PodDisruptionBudget blocks the eviction of one of the node's pods.
     PodDisruptionBudget,
-    /// A ResourceClaim needs a device that is not local to a node, so it is unknown whether a new node can access it.
+    /// A ResourceClaim needs a device that is not local to a node, such as a network fabric device. Check again once
+    /// the node exists, or share a ResourceClaim that is already allocated.
     NonLocalDevice,
-    /// A device selector matches an attribute that is unique to each machine, such as a UUID.
+    /// A device selector matches an attribute that is unique to each machine, such as a UUID or a serial number. Select
+    /// devices by model or capacity instead.
     PinnedDevice,
-    /// The ResourceSlices of a resource pool are incomplete or inconsistent.
+    /// The ResourceSlices of a resource pool do not match their `resourceSliceCount`, or contradict each other. Wait
+    /// for the driver, or run `belay template NODE` for another node. Omit the count in slices that you write.
     IncompletePool,
-    /// A device selector cannot be parsed or exceeds a limit.
+    /// A device selector cannot be parsed or exceeds a limit. Correct the selector at the position in the message.
     InvalidSelector,
-    /// A static pod specifies ResourceClaims, which static pods cannot use.
+    /// A static pod specifies ResourceClaims, which Kubernetes rejects. Use a DaemonSet instead.
     StaticPodClaim,
-    /// A shared ResourceClaim is not allocated yet, or has too few reservations left for the new nodes.
+    /// The pods of a DaemonSet share a ResourceClaim that is not allocated yet, or has too few reservations left for
+    /// the new nodes. Use a ResourceClaimTemplate to give each pod its own claim.
     SharedClaim,
-    /// Neither an existing node nor an instance type shows which devices the pool's nodes have.
+    /// The pool has no node and no instance type has `resourceSlices`, or the input lacks DeviceClasses or
+    /// ResourceSlices. Describe the devices in the `--instance-types` file, or add the objects to the input.
     UnknownDevices,
-    /// The search for a device allocation reached its limit before it tried all combinations.
+    /// The search for a device allocation reached its limit before it tried all combinations. Request fewer devices or
+    /// constraints in one pod.
     SearchLimit,
 }
 

@@ -68,7 +68,8 @@ struct NewObject {
 pub enum LimitExceeded {
     /// Too many pods.
     #[error(
-        "{workload} brings the manifests to {pods} pods, which exceeds the limit of {}; reduce the number of replicas",
+        "with {workload}, the manifests have {pods} pods, and Belay can simulate at most {}; reduce the number of replicas \
+         in the file",
         limits::REPLICAS
     )]
     Pods {

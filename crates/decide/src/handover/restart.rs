@@ -182,7 +182,7 @@ fn restart(
         );
         event(hold, deployment, true, "RestartRenewed", "Restart", note)
     } else {
-        let note = format!("Restarting to replace pod {victim} on node {} before it is evicted", hold.spec.victim_node);
+        let note = format!("Restarting Deployment {name} to replace pod {victim} on node {} before it is evicted", hold.spec.victim_node);
         event(hold, deployment, false, "HandoverStarted", "Restart", note)
     };
     // Update the hold even if its status is unchanged. The resourceVersion precondition prevents a second restart by a

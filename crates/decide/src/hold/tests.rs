@@ -389,7 +389,7 @@ fn a_warning_says_what_a_person_should_know() {
             rehearsed(Allowed::Unsupported(Unsupported::ZeroReplicas)),
             Some(
                 "belay: dry run: eviction would not be held (ZeroReplicas): the Deployment has zero replicas; there is \
-                 nothing to hand over",
+                 no pod to protect",
             ),
         ),
         (
@@ -399,7 +399,7 @@ fn a_warning_says_what_a_person_should_know() {
         (
             Allowed::Unsupported(Unsupported::ZeroReplicas),
             Some(
-                "belay: not protected (ZeroReplicas): the Deployment has zero replicas; there is nothing to hand over",
+                "belay: not protected (ZeroReplicas): the Deployment has zero replicas; there is no pod to protect",
             ),
         ),
         (

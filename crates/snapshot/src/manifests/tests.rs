@@ -226,7 +226,7 @@ fn a_manifest_that_is_wrong_or_makes_too_much_is_refused() {
         (deployment("").replace("name: web", ""), "Deployment has no metadata.name or metadata.generateName"),
         (
             deployment(&format!("replicas: 20001, {TEMPLATE}")),
-            "shop/web brings the manifests to 20001 pods, which exceeds the limit of 20000",
+            "with shop/web, the manifests have 20001 pods, and Belay can simulate at most 20000",
         ),
         (deployment(&format!("replicas: 4294967295, {TEMPLATE}")), "to 4294967295 pods"),
         (deployment(&format!("replicas: 300, {large}")), "above the limit of 256 MiB"),

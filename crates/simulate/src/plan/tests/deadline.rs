@@ -50,5 +50,5 @@ fn time_for_exactly_all_sets_is_enough_and_one_less_is_said_though_something_was
     assert!(plan_with(&scene, &options, sets).exhausted);
     let cut = plan_with(&scene, &options, sets - 1);
     assert_eq!((cut.exhausted, cut.lanes[0].result), (false, LaneResult::Found));
-    assert_says(&cut, "Time was up");
+    assert_says(&cut, "The search timed out");
 }
