@@ -59,12 +59,13 @@ impl Early {
 }
 
 /// What kubectl says when the API server is away, about to end, or has just come and knows nothing yet.
-const AWAY: [&str; 10] = [
+const AWAY: [&str; 11] = [
     "connection refused",
     "was refused",
     "EOF",
     "reset by peer",
     "broken pipe",
+    "TLS handshake timeout",
     "not yet ready",
     "ServiceUnavailable",
     "unable to handle the request",

@@ -76,20 +76,22 @@ pub(crate) async fn rise(ns: &Namespace) -> anyhow::Result<()> {
     ns.cluster().control_plane().raise_machine().await
 }
 
-/// Waits for the end of a drain, and starts it again where it gave up because of the outage, as a person would.
-async fn drained(ns: &Namespace, scene: &Scene, mut drain: Running) -> anyhow::Result<()> {
-    loop {
-        let exit = drain.exit(PATIENCE).await?;
-        if exit.success() {
-            return Ok(());
-        }
-        let text = exit.text();
-        let outage = ["refused", "EOF", "reset by peer", "not yet ready", "ServiceUnavailable", "unable to connect"];
-        ensure!(outage.iter().any(|words| text.contains(words)), "the drain did not fail by the outage: {exit}");
-        // Answered again: the control plane was started before.
-        ns.eventually("the API server answers", SOON, async || restarts(ns, "web").await.map(drop)).await?;
-        drain = scene.drain(ns).await?;
+/// Waits for a drain that ran during the outage. If kubectl gave up, runs one more drain, which must succeed.
+///
+/// kubectl's error depends on how far the new API server had started when kubectl called it: a refused connection, a TLS
+/// timeout, a 403 or a 503, among others. So the test only rules out the errors that Belay could have caused.
+async fn drained(ns: &Namespace, scene: &Scene, drain: Running) -> anyhow::Result<()> {
+    let exit = drain.exit(PATIENCE).await?;
+    if exit.success() {
+        return Ok(());
     }
+    let text = exit.text();
+    let caused_by_belay = ["failed calling webhook", "global timeout reached"];
+    ensure!(!caused_by_belay.iter().any(|error| text.contains(error)), "the outage did not fail the drain: {exit}");
+    ns.eventually("the API server responds", SOON, async || restarts(ns, "web").await.map(drop)).await?;
+    let exit = scene.drain(ns).await?.exit(PATIENCE).await?;
+    ensure!(exit.success(), "the drain after the outage failed: {exit}");
+    Ok(())
 }
 
 /// The API server that is new has asked Belay about every eviction: what follows is Belay's doing.
