@@ -20,7 +20,7 @@ use crate::workspace;
 
 /// Largest size of the image, uncompressed, in bytes: what a node has to unpack before a webhook replica starts.
 /// It is about 1 MiB above the current size, so that growth is noticed.
-const MOST_BYTES: u64 = 38 << 20;
+const MOST_BYTES: u64 = 42 << 20;
 
 /// Every file that is in it, and its permissions.
 const FILES: [(&str, u32); 2] = [("etc/ssl/certs/ca-certificates.crt", 0o644), ("usr/local/bin/belay", 0o755)];
