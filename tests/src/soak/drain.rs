@@ -59,12 +59,13 @@ impl Early {
 }
 
 /// Fragments of kubectl's errors when the API server is down, shutting down or still starting.
-const AWAY: [&str; 10] = [
+const AWAY: [&str; 11] = [
     "connection refused",
     "was refused",
     "EOF",
     "reset by peer",
     "broken pipe",
+    "TLS handshake timeout",
     "not yet ready",
     "ServiceUnavailable",
     "unable to handle the request",
