@@ -16,8 +16,8 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, anyhow, bail};
 use belay_decide::busy::hints;
-use belay_decide::cost::{COST_ANNOTATION, VICTIM};
-use belay_decide::ownership::{Key, MANAGED_ANNOTATION, Record, release};
+use belay_decide::cost::{COST_ANNOTATION, HELD_POD_COST};
+use belay_decide::ownership::{Key, MANAGED_ANNOTATION, Record, remove_owned};
 use belay_decide::view::cost::parse_cost;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -26,7 +26,7 @@ use kube::{Api, Client};
 
 use self::report::Cleaned;
 pub(crate) use self::report::Report;
-pub(crate) use self::stop::Release;
+pub(crate) use self::stop::Installation;
 use belay_cluster::apply::{ApplyError, patch_pod, with_timeout};
 use belay_cluster::project::object_ref;
 use belay_cluster::rate::TokenBucket;
@@ -36,7 +36,7 @@ use belay_cluster::rate::TokenBucket;
 const PASSES: usize = 10;
 
 /// Page size of list requests.
-const PAGE: u32 = 500;
+const PAGE_SIZE: u32 = 500;
 
 /// Write rate limit. It is higher than the controller's, because a user is waiting for the uninstall.
 const WRITES_PER_SECOND: u32 = 50;
@@ -68,7 +68,7 @@ impl Keep {
         if key.name() != COST_ANNOTATION {
             return self.busy_hints;
         }
-        if value.and_then(parse_cost) == Some(VICTIM) {
+        if value.and_then(parse_cost) == Some(HELD_POD_COST) {
             return self.handovers;
         }
         self.deletion_costs || self.busy_hints
@@ -80,7 +80,7 @@ const UNFINISHED: &str = "the uninstall is incomplete. Retry the uninstall, skip
                           --no-hooks, or restore Belay with helm rollback";
 
 /// Removes what Belay wrote, or only reports it in a dry run.
-pub(crate) async fn run(release: &Release<'_>, options: &Options<'_>) -> anyhow::Result<()> {
+pub(crate) async fn run(release: &Installation<'_>, options: &Options<'_>) -> anyhow::Result<()> {
     let client = release.client;
     if options.stop_controller {
         let is_webhook_active = match if options.as_hook { release.runs_hooks().await? } else { Some(true) } {
@@ -105,16 +105,16 @@ pub(crate) async fn run(release: &Release<'_>, options: &Options<'_>) -> anyhow:
         return clean(client, options).await.with_context(|| format!("Belay is stopped and {holds}, but {UNFINISHED}"));
     }
     // Most clusters need no cleanup after an upgrade. Check first, so that they do not wait for the rollout.
-    let found = Passes::run(client, None, options.keep).await?;
-    let holds = holds(client, None, options).await?;
-    let command = if options.keep_consolidation { Ok(None) } else { commands::left(client).await };
+    let found = FullPass::run(client, None, options.keep).await?;
+    let holds = clean_holds(client, None, options).await?;
+    let command = if options.keep_consolidation { Ok(None) } else { commands::leftovers(client).await };
     // The hook can list NodeClaims only if the previous leader may be in Execute mode. That leader can still start a
     // command.
     let may_have_command = matches!(&command, Ok(Some(left)) if options.as_hook || !left.is_empty());
     if options.dry_run || (found.found() + holds.found == 0 && !may_have_command) {
         let left = command.as_ref().ok().cloned().flatten().unwrap_or_default();
         let objects = [found.surges.objects, found.pods.objects, holds.objects, left].concat();
-        return (options.report)(&Report::of(options.dry_run, objects)).and(command.map(drop));
+        return (options.report)(&Report::new(options.dry_run, objects)).and(command.map(drop));
     }
     release.await_rollout().await?;
     let cleaned = clean(client, options).await;
@@ -125,7 +125,7 @@ pub(crate) async fn run(release: &Release<'_>, options: &Options<'_>) -> anyhow:
     }
 }
 
-async fn holds(client: &Client, rate: Option<&TokenBucket>, options: &Options<'_>) -> anyhow::Result<Pass> {
+async fn clean_holds(client: &Client, rate: Option<&TokenBucket>, options: &Options<'_>) -> anyhow::Result<Pass> {
     if options.keep_holds || options.keep.handovers { Ok(Pass::default()) } else { holds::pass(client, rate).await }
 }
 
@@ -136,24 +136,21 @@ async fn clean(client: &Client, options: &Options<'_>) -> anyhow::Result<()> {
     // cleanup.
     let mut undone = Vec::new();
     let command = if options.keep_consolidation { Ok(()) } else { commands::undo(client, &rate, &mut undone).await };
-    let mut done = Report::of(false, undone);
+    let mut done = Report::new(false, undone);
     for _ in 0..PASSES {
-        let passes = Passes::run(client, Some(&rate), options.keep).await?;
-        let is_over = passes.found() == 0 && passes.pods.is_whole && passes.surges.is_whole;
+        let passes = FullPass::run(client, Some(&rate), options.keep).await?;
+        let is_over = passes.found() == 0 && passes.pods.is_complete && passes.surges.is_complete;
         done.add(passes.surges.objects.into_iter().chain(passes.pods.objects));
         if is_over {
             // Delete holds once, at the end: a running webhook recreates them as long as a drain continues.
-            done.add(holds(client, Some(&rate), options).await?.objects);
+            done.add(clean_holds(client, Some(&rate), options).await?.objects);
             return (options.report)(&done).and(command);
         }
         // A rejected write would be rejected again in the next pass.
         let refused: Vec<_> = passes.surges.refused.iter().chain(&passes.pods.refused).collect();
         if let Some(refusal) = refused.first() {
             (options.report)(&done)?;
-            bail!(
-                "failed to clean up {} objects; first error: {refusal}; fix the cause and retry",
-                refused.len()
-            );
+            bail!("failed to clean up {} objects; first error: {refusal}; fix the cause and retry", refused.len());
         }
     }
     bail!(
@@ -163,16 +160,16 @@ async fn clean(client: &Client, options: &Options<'_>) -> anyhow::Result<()> {
 }
 
 /// The results of one pass over all surges and pods.
-struct Passes {
+struct FullPass {
     surges: Pass,
     pods: Pass,
 }
 
-impl Passes {
+impl FullPass {
     /// Processes surges before pods, because the pods' deletion costs decide which pods the scale-down removes.
     async fn run(client: &Client, rate: Option<&TokenBucket>, keep: Keep) -> anyhow::Result<Self> {
         let surges = if keep.handovers {
-            Pass { is_whole: true, ..Pass::default() }
+            Pass { is_complete: true, ..Pass::default() }
         } else {
             surges::pass(client, rate).await?
         };
@@ -191,7 +188,7 @@ struct Pass {
     objects: Vec<Cleaned>,
     refused: Vec<String>,
     /// Whether the pass reached the end of the list.
-    is_whole: bool,
+    is_complete: bool,
 }
 
 impl Pass {
@@ -199,12 +196,12 @@ impl Pass {
         self.found += other.found;
         self.objects.extend(other.objects);
         self.refused.extend(other.refused);
-        self.is_whole &= other.is_whole;
+        self.is_complete &= other.is_complete;
     }
 }
 
 /// Converts the error of a read into a message with a remedy. The messages of [`ApplyError`] describe writes.
-fn unreadable(error: ApplyError) -> anyhow::Error {
+fn read_error(error: ApplyError) -> anyhow::Error {
     match error {
         ApplyError::Forbidden { object, message } => {
             anyhow!(
@@ -222,20 +219,20 @@ fn unreadable(error: ApplyError) -> anyhow::Error {
 /// Cleans up every pod once. If `rate` is `None`, only lists the pods that need it.
 async fn pass(client: &Client, rate: Option<&TokenBucket>, keep: Keep) -> anyhow::Result<Pass> {
     let all: Api<Pod> = Api::all(client.clone());
-    let mut page = ListParams::default().limit(PAGE);
+    let mut page = ListParams::default().limit(PAGE_SIZE);
     let mut pass = Pass::default();
     loop {
         let pods = match with_timeout("the list of pods".to_owned(), all.list_metadata(&page)).await {
             Ok(pods) => pods,
             // The continue token expired while pods were being patched. The next pass starts a new list.
             Err(error) if error.is_benign() => return Ok(pass),
-            Err(error) => return Err(unreadable(error)),
+            Err(error) => return Err(read_error(error)),
         };
         for pod in &pods.items {
-            let Some(changes) = undo(&pod.metadata, keep) else { continue };
+            let Some(changes) = cleanup_changes(&pod.metadata, keep) else { continue };
             pass.found += 1;
             let object = object_ref(&pod.metadata);
-            let cleaned = Cleaned::of("Pod", &object, changes.keys().map(Key::name));
+            let cleaned = Cleaned::new("Pod", &object, changes.keys().map(Key::name));
             let Some(rate) = rate else {
                 pass.objects.push(cleaned);
                 continue;
@@ -253,7 +250,7 @@ async fn pass(client: &Client, rate: Option<&TokenBucket>, keep: Keep) -> anyhow
         }
         match pods.metadata.continue_.filter(|token| !token.is_empty()) {
             Some(token) => page = page.continue_token(&token),
-            None => return Ok(Pass { is_whole: true, ..pass }),
+            None => return Ok(Pass { is_complete: true, ..pass }),
         }
     }
 }
@@ -262,7 +259,7 @@ async fn pass(client: &Client, rate: Option<&TokenBucket>, keep: Keep) -> anyhow
 ///
 /// Removes only keys that Belay can write. Anyone who can edit the pod can edit the record, and the caller may have
 /// more permissions than that user.
-fn undo(meta: &ObjectMeta, keep: Keep) -> Option<BTreeMap<Key, Option<String>>> {
+fn cleanup_changes(meta: &ObjectMeta, keep: Keep) -> Option<BTreeMap<Key, Option<String>>> {
     let annotations = meta.annotations.as_ref()?;
     let text = annotations.get(MANAGED_ANNOTATION)?;
     let mut record = Record::parse(Some(text));
@@ -273,7 +270,7 @@ fn undo(meta: &ObjectMeta, keep: Keep) -> Option<BTreeMap<Key, Option<String>>> 
     }
     let labels = meta.labels.iter().flatten().map(|(key, value)| (Key::label(key), value.clone()));
     let present = annotations.iter().map(|(key, value)| (Key::annotation(key), value.clone())).chain(labels).collect();
-    let mut changes = release(&record, &present);
+    let mut changes = remove_owned(&record, &present);
     changes.retain(|key, _| hints::keys().contains(key));
     changes.insert(Key::annotation(MANAGED_ANNOTATION), rest);
     Some(changes)

@@ -1,6 +1,5 @@
 //! The command line. Each subcommand has a module that parses its arguments and prints its result.
 
-mod called;
 mod check_config;
 mod cleanup;
 mod completions;
@@ -9,6 +8,7 @@ mod crds;
 mod explain;
 mod fit;
 mod input;
+mod invocation;
 mod logging;
 mod output;
 mod plan;
@@ -26,7 +26,7 @@ use clap::{FromArgMatches as _, Parser, Subcommand};
 use clap_complete::Shell;
 use thiserror::Error;
 
-use called::InvokedAs;
+use invocation::InvokedAs;
 use logging::LogArgs;
 
 /// Exit code for a failed command.
@@ -155,13 +155,13 @@ enum Command {
 
 /// Runs the command that `args` specifies, and prints any error to standard error. `args[0]` is the binary's name.
 pub fn run(args: Vec<OsString>) -> ExitCode {
-    let called = InvokedAs::by(args.first().map(OsString::as_os_str));
+    let called = InvokedAs::from_arg0(args.first().map(OsString::as_os_str));
     if called == InvokedAs::Completer {
-        return ended(called, completions::for_kubectl(args).map(done));
+        return report_result(called, completions::for_kubectl(args).map(success));
     }
     let cli = called.command().try_get_matches_from(args).and_then(|matches| Cli::from_arg_matches(&matches));
     match cli {
-        Ok(cli) => ended(called, cli.run(called)),
+        Ok(cli) => report_result(called, cli.run(called)),
         // clap also returns the output of --help and --version as an error.
         Err(error) => match error.print() {
             Ok(()) if !error.use_stderr() => ExitCode::SUCCESS,
@@ -170,7 +170,7 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
     }
 }
 
-fn ended(called: InvokedAs, result: anyhow::Result<ExitCode>) -> ExitCode {
+fn report_result(called: InvokedAs, result: anyhow::Result<ExitCode>) -> ExitCode {
     match result {
         Ok(code) => code,
         Err(error) => {
@@ -183,18 +183,26 @@ fn ended(called: InvokedAs, result: anyhow::Result<ExitCode>) -> ExitCode {
 impl Cli {
     fn run(self, called: InvokedAs) -> anyhow::Result<ExitCode> {
         match self.command {
-            Command::Webhook(args) => server::webhook(args).map(done),
-            Command::Controller(args) => server::controller(args).map(done),
-            Command::Crds => crds::run().map(done),
-            Command::CheckConfig(args) => check_config::run(&args).map(done),
-            Command::Explain(args) => logging::start(&args.log).and_then(|()| block_on(explain::run(args))).map(done),
-            Command::Plan(args) => logging::start(&args.log).and_then(|()| block_on(plan::run(args))).map(done),
-            Command::Fit(args) => logging::start(&args.log).and_then(|()| block_on(fit::run(args))).map(done),
-            Command::Template(args) => logging::start(&args.log).and_then(|()| block_on(template::run(args))).map(done),
+            Command::Webhook(args) => server::webhook(args).map(success),
+            Command::Controller(args) => server::controller(args).map(success),
+            Command::Crds => crds::run().map(success),
+            Command::CheckConfig(args) => check_config::run(&args).map(success),
+            Command::Explain(args) => {
+                logging::start(&args.log).and_then(|()| block_on(explain::run(args))).map(success)
+            }
+            Command::Plan(args) => logging::start(&args.log).and_then(|()| block_on(plan::run(args))).map(success),
+            Command::Fit(args) => logging::start(&args.log).and_then(|()| block_on(fit::run(args))).map(success),
+            Command::Template(args) => {
+                logging::start(&args.log).and_then(|()| block_on(template::run(args))).map(success)
+            }
             Command::Probe(args) => logging::start(&args.log).and_then(|()| block_on(probe::run(args))),
-            Command::Snapshot(args) => logging::start(&args.log).and_then(|()| block_on(snapshot::run(args))).map(done),
-            Command::Cleanup(args) => logging::start(&args.log).and_then(|()| block_on(cleanup::run(args))).map(done),
-            Command::Completions { shell } => completions::run(shell, called).map(done),
+            Command::Snapshot(args) => {
+                logging::start(&args.log).and_then(|()| block_on(snapshot::run(args))).map(success)
+            }
+            Command::Cleanup(args) => {
+                logging::start(&args.log).and_then(|()| block_on(cleanup::run(args))).map(success)
+            }
+            Command::Completions { shell } => completions::run(shell, called).map(success),
         }
     }
 }
@@ -208,7 +216,7 @@ fn block_on<T>(command: impl Future<Output = anyhow::Result<T>>) -> anyhow::Resu
         .block_on(command)
 }
 
-fn done((): ()) -> ExitCode {
+fn success((): ()) -> ExitCode {
     ExitCode::SUCCESS
 }
 

@@ -7,7 +7,7 @@ use belay_core::PodPhase;
 use belay_simulate::fit::{FitQuery, FitReport, fit};
 use belay_simulate::objects::{Object, Pod};
 use belay_simulate::{Builder, Options};
-use belay_snapshot::{Cluster, Read, karpenter_metrics};
+use belay_snapshot::{Cluster, InputInfo, karpenter_metrics};
 use jiff::Timestamp;
 use kube::Client;
 
@@ -18,17 +18,17 @@ pub(crate) struct Input {
     pub(crate) builder: Builder,
     pub(crate) now: Timestamp,
     pub(crate) options: Options,
-    pub(crate) about: Read,
+    pub(crate) about: InputInfo,
 }
 
 impl Input {
     /// Prepares a cluster for simulation, using its snapshot time and Kubernetes version. Calls `see` for each object.
-    pub(crate) fn of(cluster: Cluster, see: &mut dyn FnMut(&Object)) -> anyhow::Result<Self> {
-        let about = cluster.about.clone();
+    pub(crate) fn from_cluster(cluster: Cluster, see: &mut dyn FnMut(&Object)) -> anyhow::Result<Self> {
+        let about = cluster.info.clone();
         let mut builder = Builder::default();
-        cluster.give(&mut |object| {
+        cluster.for_each_object(&mut |object| {
             see(&object);
-            builder.take(object);
+            builder.add_object(object);
         })?;
         let options = about.configure_builder(&mut builder);
         let now = about.header.as_ref().and_then(|header| header.taken_at).unwrap_or_else(Clock::wall);
@@ -37,14 +37,14 @@ impl Input {
 }
 
 /// The message to show if Karpenter's metrics could not be read.
-pub(crate) const WITHOUT_TYPES: (&str, &str) =
+pub(crate) const MISSING_INSTANCE_TYPES: (&str, &str) =
     (karpenter_metrics::KIND, "Karpenter's instance types and prices are unknown; provide them with --instance-types");
 
 /// Reads the live cluster. Fails if nodes or pods cannot be listed.
-pub(crate) async fn live(client: &Client, belay_namespace: &str) -> anyhow::Result<Cluster> {
+pub(crate) async fn read_live_cluster(client: &Client, belay_namespace: &str) -> anyhow::Result<Cluster> {
     let read = snapshot::read(client, belay_namespace, Clock::wall()).await;
     let cluster = read.map_err(|error| with_advice(&error)).context("cannot read the cluster")?;
-    if let Some(why) = ["Node", "Pod"].iter().find_map(|kind| cluster.about.why_unread(kind)) {
+    if let Some(why) = ["Node", "Pod"].iter().find_map(|kind| cluster.info.why_unread(kind)) {
         anyhow::bail!("cannot list the nodes and the pods of all namespaces, which the simulation requires: {why}");
     }
     Ok(cluster)
@@ -57,10 +57,10 @@ pub(crate) async fn fit_pod(
     namespace: &str,
     name: &str,
 ) -> anyhow::Result<FitReport> {
-    let mut cluster = live(client, belay_namespace).await?;
+    let mut cluster = read_live_cluster(client, belay_namespace).await?;
     snapshot::add_karpenter_metrics(&mut cluster, client).await;
     let named = vec![(namespace.to_owned(), name.to_owned())];
-    answer_fit(Input::of(cluster, &mut |_| {})?, FitQuery { named, ..FitQuery::default() })
+    answer_fit(Input::from_cluster(cluster, &mut |_| {})?, FitQuery { named, ..FitQuery::default() })
 }
 
 /// Answers the query, and lists the kinds that could not be read.
@@ -69,7 +69,7 @@ pub(crate) fn answer_fit(
     question: FitQuery,
 ) -> anyhow::Result<FitReport> {
     let mut report = fit(builder, now, options, question)?;
-    about.add_unread_reasons(&[WITHOUT_TYPES], &mut report.unread);
+    about.add_unread_reasons(&[MISSING_INSTANCE_TYPES], &mut report.unread);
     Ok(report)
 }
 

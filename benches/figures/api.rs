@@ -33,7 +33,7 @@ use webhook_certs::{CaSecret, plan};
 
 use crate::cluster::{Size, node_json, pod_json, set_json};
 use crate::memory::environment;
-use crate::process::{Folder, Process, free_address};
+use crate::process::{Process, TempDir, free_address};
 use crate::reviews::{Workload, recorded_creation, unbound_pod};
 
 /// The page size that kube requests.
@@ -42,10 +42,10 @@ const PAGE: usize = 500;
 const PODS: &str = "/api/v1/pods";
 
 /// Pods per page that change between two lists: 1% of the pods change while the watch is down.
-const CHANGED: usize = 5;
+const CHANGED_PER_PAGE: usize = 5;
 
 /// The environment variable that selects another `belay` binary to measure.
-const PROGRAM: &str = "BELAY_BIN";
+const BINARY_VAR: &str = "BELAY_BIN";
 
 /// The API server's response to a watch whose resource version has expired.
 const GONE: &str = concat!(
@@ -54,10 +54,10 @@ const GONE: &str = concat!(
     "\n"
 );
 
-pub(crate) struct Api {
-    pub(crate) folder: Folder,
+pub(crate) struct FakeApiServer {
+    pub(crate) folder: TempDir,
     /// The CA that signs the webhook's certificate.
-    pub(crate) authority: CertificateDer<'static>,
+    pub(crate) ca_certificate: CertificateDer<'static>,
     store: Arc<Store>,
     _runtime: tokio::runtime::Runtime,
 }
@@ -89,7 +89,7 @@ impl Webhook {
     }
 }
 
-impl Api {
+impl FakeApiServer {
     pub(crate) fn start(size: Size) -> anyhow::Result<Self> {
         // One thread sends pages while the other serves live pod reads.
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
@@ -101,14 +101,14 @@ impl Api {
         let store = Arc::new(Store { pages, changed, lists, expire, listed });
         let router = Router::new().fallback({
             let store = Arc::clone(&store);
-            move |request: Request| std::future::ready(answer(&store, &request))
+            move |request: Request| std::future::ready(respond(&store, &request))
         });
         let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0"))?;
         let address = listener.local_addr()?;
         // Go servers also set TCP_NODELAY. If the socket is closed, the next read reports it.
         let listener = listener.tap_io(|stream| drop(stream.set_nodelay(true)));
         runtime.spawn(async move { axum::serve(listener, router).await });
-        let folder = Folder::new("api")?;
+        let folder = TempDir::new("api")?;
         let kubeconfig = json!({"apiVersion": "v1", "kind": "Config", "current-context": "c",
             "clusters": [{"name": "c", "cluster": {"server": format!("http://{address}")}}],
             "users": [{"name": "c", "user": {}}],
@@ -117,12 +117,12 @@ impl Api {
         let config = json!({"certs": {"secretName": "belay-ca", "dnsNames": ["localhost"]},
             "webhookConfigurations": {"validating": "belay", "mutating": "belay"}, "deletionCost": {"enabled": true}});
         folder.write("config.yaml", config.to_string())?;
-        Ok(Self { folder, authority: CertificateDer::from_pem_slice(&ca.bundle_pem())?, store, _runtime: runtime })
+        Ok(Self { folder, ca_certificate: CertificateDer::from_pem_slice(&ca.bundle_pem())?, store, _runtime: runtime })
     }
 
     pub(crate) fn start_webhook(&self) -> anyhow::Result<Webhook> {
         let (listen, admin) = (free_address()?, free_address()?);
-        let mut command = Command::new(std::env::var_os(PROGRAM).unwrap_or(env!("CARGO_BIN_EXE_belay").into()));
+        let mut command = Command::new(std::env::var_os(BINARY_VAR).unwrap_or(env!("CARGO_BIN_EXE_belay").into()));
         command
             .arg("webhook")
             .envs(environment())
@@ -133,7 +133,7 @@ impl Api {
             .env("BELAY_LOG", "warn,belay::cluster::watch=error")
             .stdout(Stdio::null());
         let mut process = Process::start(&mut command)?;
-        process.until("the webhook is ready", || is_ready(admin).then_some(()))?;
+        process.wait_until("the webhook is ready", || is_ready(admin).then_some(()))?;
         Ok(Webhook { process, port: listen.port(), admin })
     }
 
@@ -141,7 +141,7 @@ impl Api {
     pub(crate) fn relist(&self, webhook: &mut Webhook) -> anyhow::Result<Range<Timestamp>> {
         *self.store.listed.lock() = (None, None);
         self.store.expire.notify_one();
-        webhook.process.until("the pods are re-listed", || {
+        webhook.process.wait_until("the pods are re-listed", || {
             let (list, watch) = *self.store.listed.lock();
             Some(list?..watch?)
         })
@@ -169,7 +169,7 @@ fn pages(size: Size, ca: &CaSecret) -> BTreeMap<String, Vec<Bytes>> {
             "clientConfig": {"caBundle": encode(&ca.bundle_pem())}}]})
     };
     let (workload, recorded) = (Workload::new(), recorded_creation());
-    let whole = |pod| whole(pod, &recorded["request"]["object"]);
+    let whole = |pod| with_full_spec(pod, &recorded["request"]["object"]);
     let pods = (0..size.pods).map(|number| whole(pod_json(size, number)));
     let unbound = whole(unbound_pod(size));
     let path_of = |group: &str, resource: &str, object: &Value| {
@@ -208,12 +208,12 @@ fn list(objects: impl IntoIterator<Item = Value>) -> Vec<Bytes> {
 /// Marks some pods of a page as not ready. Skips the last page, which has the pods that the requests refer to.
 fn with_unready_pods(page: &[u8]) -> anyhow::Result<Bytes> {
     let page = std::str::from_utf8(page)?;
-    let count = if page.contains(r#""continue":"""#) { 0 } else { CHANGED };
+    let count = if page.contains(r#""continue":"""#) { 0 } else { CHANGED_PER_PAGE };
     Ok(page.replacen(r#""status":"True""#, r#""status":"False""#, count).into())
 }
 
 /// Adds the fields that decisions do not read. They make up most of a pod's size on the wire.
-fn whole(mut pod: Value, recorded: &Value) -> Value {
+fn with_full_spec(mut pod: Value, recorded: &Value) -> Value {
     let node = pod["spec"]["nodeName"].take();
     pod["spec"] = recorded["spec"].clone();
     pod["spec"]["nodeName"] = node;
@@ -221,7 +221,7 @@ fn whole(mut pod: Value, recorded: &Value) -> Value {
     pod
 }
 
-fn answer(store: &Arc<Store>, request: &Request) -> Response {
+fn respond(store: &Arc<Store>, request: &Request) -> Response {
     let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
     let asked = |key: &str| query.split('&').find_map(|pair| pair.strip_prefix(key)?.strip_prefix('='));
     if matches!(asked("watch"), Some("true" | "1")) {

@@ -10,23 +10,23 @@ use crate::costs;
 use crate::h2load::Target;
 use crate::load::{Load, MANY_TURNS, SIZE};
 use crate::memory::environment;
-use crate::process::{Process, given};
+use crate::process::{Process, path_from_env};
 use crate::table::{Table, Turns};
 
 /// The environment variable with the path of the first release's benchmark.
-const FIGURES: &str = "BELAY_BASELINE_FIGURES";
+const BASELINE_VAR: &str = "BELAY_BASELINE_FIGURES";
 
 /// Few rounds suffice: each takes seconds and is already a median.
-const TURNS_OF_RANKING: usize = 3;
+const RANKING_TURNS: usize = 3;
 
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
-    let program = given(FIGURES)?;
+    let program = path_from_env(BASELINE_VAR)?;
     bare_handler(&program, table)?;
     let ours = std::env::current_exe()?;
     let turns = Turns::take(
-        TURNS_OF_RANKING,
-        || ranking(&ours, &[costs::CHILD, &costs::SIZE.pods.to_string()]),
-        || ranking(&program, &["costs"]),
+        RANKING_TURNS,
+        || ranking_millis(&ours, &[costs::CHILD, &costs::SIZE.pods.to_string()]),
+        || ranking_millis(&program, &["costs"]),
     )?;
     let (now, then) = turns.medians();
     let row = format!("full ranking: {now:.1} ms; at `78c12ca`: {then:.1} ms");
@@ -48,7 +48,7 @@ fn bare_handler(program: &Path, table: &mut Table) -> anyhow::Result<()> {
 }
 
 /// Runs a benchmark binary and returns its time for a full ranking, in milliseconds.
-fn ranking(program: &Path, args: &[&str]) -> anyhow::Result<f64> {
+fn ranking_millis(program: &Path, args: &[&str]) -> anyhow::Result<f64> {
     let output = Command::new(program).args(args).output();
     let output = output.with_context(|| format!("cannot run {}", program.display()))?;
     ensure!(output.status.success(), "{} failed: {}", program.display(), String::from_utf8_lossy(&output.stderr));

@@ -1,9 +1,9 @@
 //! A large synthetic cluster. Objects are generated as JSON, then parsed and projected as in the `belay` binary.
 
-use belay_cluster::cache::costs::{CostSink, Costs, Pair};
-use belay_cluster::cache::index::{Index, IndexSink, SeenNode};
+use belay_cluster::cache::costs::{CostSink, DeletionCostCache, TeeSink};
+use belay_cluster::cache::index::{Index, IndexSink, ObservedNode};
 use belay_cluster::project;
-use belay_cluster::project::cost::LeftOut;
+use belay_cluster::project::cost::CostExclusions;
 use belay_cluster::project::intern::Interner;
 use belay_cluster::watch::Sink as _;
 use belay_cluster::watch::subset::{NodeSubset, PodSubset, ReplicaSetSubset};
@@ -26,21 +26,21 @@ pub(crate) struct Size {
 }
 
 /// Pods per node and per ReplicaSet. This is typical of a mid-size node and of a Deployment.
-const EACH: usize = 30;
+const PODS_PER_GROUP: usize = 30;
 
 impl Size {
     pub(crate) fn nodes(self) -> usize {
-        self.pods.div_ceil(EACH)
+        self.pods.div_ceil(PODS_PER_GROUP)
     }
 
     fn sets(self) -> usize {
-        self.pods.div_ceil(EACH)
+        self.pods.div_ceil(PODS_PER_GROUP)
     }
 
     /// Returns the index of a pod's node. A ReplicaSet's pods run on 30 different nodes.
     pub(crate) fn node_of(self, pod: usize) -> usize {
-        let (set, at) = (pod / EACH, pod % EACH);
-        (set + at * (self.nodes() / EACH).max(1)) % self.nodes()
+        let (set, at) = (pod / PODS_PER_GROUP, pod % PODS_PER_GROUP);
+        (set + at * (self.nodes() / PODS_PER_GROUP).max(1)) % self.nodes()
     }
 }
 
@@ -78,16 +78,16 @@ pub(crate) fn set_json(number: usize) -> Value {
         "metadata": {"namespace": format!("team-{}", number % 40), "name": format!("service-{number}-6d4cf56db6"),
             "uid": uid(2, number), "labels": labels, "ownerReferences": [{"apiVersion": "apps/v1",
                 "kind": "Deployment", "name": format!("service-{number}"), "uid": uid(3, number), "controller": true}]},
-        "spec": {"replicas": EACH, "template": {"metadata": {"labels": labels},
+        "spec": {"replicas": PODS_PER_GROUP, "template": {"metadata": {"labels": labels},
             "spec": {"topologySpreadConstraints": if number.is_multiple_of(3) { spread } else { json!([]) }}}},
     })
 }
 
 pub(crate) fn pod_json(size: Size, number: usize) -> Value {
-    let set = number / EACH;
+    let set = number / PODS_PER_GROUP;
     json!({
         "metadata": {"namespace": format!("team-{}", set % 40),
-            "name": format!("service-{set}-6d4cf56db6-{:05x}", number % EACH), "uid": uid(4, number),
+            "name": format!("service-{set}-6d4cf56db6-{:05x}", number % PODS_PER_GROUP), "uid": uid(4, number),
             "resourceVersion": format!("{}", 700_000_000 + number), "creationTimestamp": "2026-11-20T08:00:00Z",
             "labels": {"app.kubernetes.io/name": format!("service-{set}"), "app.kubernetes.io/part-of": "shop",
                 "pod-template-hash": "6d4cf56db6"},
@@ -113,19 +113,19 @@ pub(crate) fn pod(size: Size, number: usize) -> PodSubset {
 }
 
 /// Returns the populated index and deletion cost cache.
-pub(crate) fn filled(size: Size) -> (Index, Costs) {
+pub(crate) fn populated_caches(size: Size) -> (Index, DeletionCostCache) {
     let index = Index::new(Vec::new());
-    let costs = Costs::new(Cluster::new(Options::default(), SignedDuration::from_mins(10)));
-    fill(&index, &costs, size);
+    let costs = DeletionCostCache::new(Cluster::new(Options::default(), SignedDuration::from_mins(10)));
+    populate(&index, &costs, size);
     (index, costs)
 }
 
 /// Populates both caches in the same way as the watches.
-fn fill(index: &Index, costs: &Costs, size: Size) {
-    let mut both = Pair(IndexSink(index.clone()), CostSink(Some(costs.clone())));
+fn populate(index: &Index, costs: &DeletionCostCache, size: Size) {
+    let mut both = TeeSink(IndexSink(index.clone()), CostSink(Some(costs.clone())));
     let interner = Interner::default();
     let nodes = (0..size.nodes()).map(node).map(|node| {
-        let mut seen = SeenNode { view: project::node(&node), at: now() };
+        let mut seen = ObservedNode { view: project::node(&node), at: now() };
         let mut facts = project::cost::node(&node, now());
         interner.node(&mut seen.view);
         interner.node_facts(&mut facts);
@@ -135,25 +135,25 @@ fn fill(index: &Index, costs: &Costs, size: Size) {
     let sets = (0..size.sets()).map(set).map(|set| {
         let (mut view, mut known) = (project::replica_set(&set), project::cost::set(&set));
         interner.replica_set(&mut view);
-        interner.set(&mut known.set.uid);
+        interner.replica_set_uid(&mut known.set.uid);
         (Some(view), Some(known))
     });
     both.replace(sets.collect());
-    both.replace(views_of(size, interner).collect());
+    both.replace(pod_views(size, interner).collect());
 }
 
 /// Projects every pod for both caches.
-fn views_of(size: Size, interner: Interner) -> impl Iterator<Item = (Option<PodView>, Option<KnownPod>)> {
+fn pod_views(size: Size, interner: Interner) -> impl Iterator<Item = (Option<PodView>, Option<KnownPod>)> {
     (0..size.pods).map(move |number| {
         let pod = pod(size, number);
         let mut view = project::pod(&pod, true);
-        let mut known = project::cost::pod(&pod, &LeftOut::default(), now());
+        let mut known = project::cost::pod(&pod, &CostExclusions::default(), now());
         interner.pod(Some(&mut view), Some(&mut known));
         (Some(view), Some(known))
     })
 }
 
 /// Projects a pod for the deletion cost cache.
-pub(crate) fn known(size: Size, number: usize) -> KnownPod {
-    project::cost::pod(&pod(size, number), &LeftOut::default(), now())
+pub(crate) fn cached_pod(size: Size, number: usize) -> KnownPod {
+    project::cost::pod(&pod(size, number), &CostExclusions::default(), now())
 }

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, ensure};
-use belay_cluster::cache::costs::Costs;
+use belay_cluster::cache::costs::DeletionCostCache;
 use belay_decide::cost::cluster::{Cluster, KnownPod, PodName};
 use belay_decide::cost::{COST_ANNOTATION, CostOwner, PodHold};
 use jiff::SignedDuration;
 
-use crate::cluster::{self, Size, known, node_name, now};
+use crate::cluster::{self, Size, cached_pod, node_name, now};
 use crate::table::{Table, Times, Turns};
 
 /// The argument that makes a child process run a full ranking and print only that row.
@@ -23,17 +23,17 @@ const SMALL: Size = Size { pods: 50_000 };
 const LARGE: Size = Size { pods: 500_000 };
 
 /// Limited to keep the benchmark short.
-const TIMES: usize = 9;
+const REPETITIONS: usize = 9;
 
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
-    one_node(table)?;
+    measure_node_update(table)?;
     let [small, large] = [SMALL, LARGE].map(unranked);
     // A fresh copy of a small cluster is still in the CPU cache. Copying the large cluster evicts it.
     let cold = |cluster: &Cluster| {
         let prepare = |_| (cluster.clone(), large.clone());
         Ok(Times::of(1, prepare, |(mut cluster, other)| (cluster.reconcile(now()), cluster, other)).percentile(50))
     };
-    let turns = Turns::take(TIMES, || cold(&large), || cold(&small))?;
+    let turns = Turns::take(REPETITIONS, || cold(&large), || cold(&small))?;
     let (of_large, of_small) = turns.medians();
     let n_log_n = |size: Size| size.pods as f64 * (size.pods as f64).ln();
     let most = (n_log_n(LARGE) / n_log_n(SMALL) * 10.0).floor() / 10.0;
@@ -48,23 +48,23 @@ pub(crate) fn child(pods: usize) -> ExitCode {
     println!(
         "| rank {} nodes and {pods} pods from nothing | {} ms |",
         size.nodes(),
-        from_nothing(&unranked(size), TIMES)
+        full_ranking_millis(&unranked(size), REPETITIONS)
     );
     ExitCode::SUCCESS
 }
 
 fn unranked(size: Size) -> Cluster {
-    cluster::filled(size).1.read(Clone::clone)
+    cluster::populated_caches(size).1.read(Clone::clone)
 }
 
 /// Returns the median time to rank all nodes and compute every pod's deletion cost, in milliseconds.
-fn from_nothing(unranked: &Cluster, times: usize) -> f64 {
+fn full_ranking_millis(unranked: &Cluster, times: usize) -> f64 {
     Times::of(times, |_| unranked.clone(), |mut cluster| (cluster.reconcile(now()), cluster)).percentile(50)
 }
 
 /// Measures the update when a ranked node gets a do-not-disrupt pod, for each ranked node in turn.
-fn one_node(table: &mut Table) -> anyhow::Result<()> {
-    let (_, costs) = cluster::filled(SIZE);
+fn measure_node_update(table: &mut Table) -> anyhow::Result<()> {
+    let (_, costs) = cluster::populated_caches(SIZE);
     let unranked = costs.read(Clone::clone);
     table.note("writes to set the deletion costs on all ranked nodes", settle(&costs).to_string());
     let later = costs.read(Clone::clone).reconcile(now() + SignedDuration::from_hours(1));
@@ -80,7 +80,7 @@ fn one_node(table: &mut Table) -> anyhow::Result<()> {
         // Copying the cluster leaves the CPU caches as cold as a controller's are between two changes.
         let prepare = |_| {
             let cluster = costs.read(Clone::clone);
-            let mut pod = current(&cluster, known(SIZE, number));
+            let mut pod = current(&cluster, cached_pod(SIZE, number));
             pod.pod.hold = Some(PodHold::DoNotDisrupt);
             (cluster, pod)
         };
@@ -97,7 +97,7 @@ fn one_node(table: &mut Table) -> anyhow::Result<()> {
         }
         Ok(time.percentile(50))
     };
-    let turns = Turns::take(ranked.len(), || Ok(from_nothing(&unranked, 1)), protect)?;
+    let turns = Turns::take(ranked.len(), || Ok(full_ranking_millis(&unranked, 1)), protect)?;
     ensure!(written > 0, "protecting a node changed no deletion costs");
     let (everything, one) = turns.medians();
     let row = format!(
@@ -106,7 +106,8 @@ fn one_node(table: &mut Table) -> anyhow::Result<()> {
         SIZE.pods
     );
     table.at_least(&row, turns.ratio(), 150.0, "times as fast");
-    let row = format!("pod writes per update: {:.1} on that node; on other nodes", written as f64 / ranked.len() as f64);
+    let row =
+        format!("pod writes per update: {:.1} on that node; on other nodes", written as f64 / ranked.len() as f64);
     table.at_most(&row, elsewhere as f64, 0.0, "writes");
     Ok(())
 }
@@ -119,7 +120,7 @@ fn current(cluster: &Cluster, pod: KnownPod) -> KnownPod {
 }
 
 /// Applies pending writes until none remain, and returns their number.
-fn settle(costs: &Costs) -> usize {
+fn settle(costs: &DeletionCostCache) -> usize {
     let mut writes = 0;
     loop {
         let asked: BTreeSet<PodName> = costs.write(|cluster| {

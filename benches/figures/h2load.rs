@@ -34,7 +34,7 @@ pub(crate) const RATE: u32 = 1000;
 const CONNECTIONS: u32 = 20;
 
 /// The interval between two requests on one connection, in milliseconds.
-const BETWEEN: u32 = 1000 * CONNECTIONS / RATE;
+const INTERVAL_MS: u32 = 1000 * CONNECTIONS / RATE;
 
 /// The initial period in which connections are opened and responses are not counted.
 const WARM_UP: Duration = Duration::from_millis(150);
@@ -64,16 +64,16 @@ pub(crate) struct Target {
 }
 
 /// The start time and the latency in milliseconds of each request.
-pub(crate) struct Answers(Vec<(Timestamp, f64)>);
+pub(crate) struct Samples(Vec<(Timestamp, f64)>);
 
-impl Answers {
+impl Samples {
     /// Returns the latencies of the requests that started in `span`, corrected for coordinated omission.
     pub(crate) fn during(&self, span: &Range<Timestamp>) -> anyhow::Result<Times> {
         let mut all = Vec::new();
         for &(_, mut took) in self.0.iter().filter(|(start, _)| span.contains(start)) {
             while took >= 0.0 {
                 all.push(took);
-                took -= f64::from(BETWEEN);
+                took -= f64::from(INTERVAL_MS);
             }
         }
         let expected = span.end.duration_since(span.start).as_secs_f64() * f64::from(RATE);
@@ -109,7 +109,7 @@ impl Target {
     }
 
     /// Sends requests at [`RATE`] while `happens` runs.
-    pub(crate) fn at_rate_while<R>(&self, happens: impl FnOnce() -> anyhow::Result<R>) -> anyhow::Result<(Answers, R)> {
+    pub(crate) fn at_rate_while<R>(&self, happens: impl FnOnce() -> anyhow::Result<R>) -> anyhow::Result<(Samples, R)> {
         let log = self.body.with_extension("log");
         // h2load appends to the file.
         fs::write(&log, "")?;
@@ -117,13 +117,13 @@ impl Target {
         h2load
             .arg(format!("--rps={}", RATE / CONNECTIONS))
             .arg(format!("--requests={}", RATE * 600))
-            .args(["--rate=1".to_owned(), format!("--rate-period={}ms", BETWEEN / CONNECTIONS)])
+            .args(["--rate=1".to_owned(), format!("--rate-period={}ms", INTERVAL_MS / CONNECTIONS)])
             .arg(format!("--log-file={}", log.display()));
         let h2load = Process::start(h2load.stdout(Stdio::null()))?;
         std::thread::sleep(WARM_UP);
         let happened = happens()?;
         // Wait for in-flight responses.
-        std::thread::sleep(Duration::from_millis(u64::from(5 * BETWEEN)));
+        std::thread::sleep(Duration::from_millis(u64::from(5 * INTERVAL_MS)));
         drop(h2load);
         let mut answers = Vec::new();
         // Start (µs since 1970), status, microseconds.
@@ -132,7 +132,7 @@ impl Target {
             ensure!(status == "200", "{} responded with status {status}", self.path);
             answers.push((Timestamp::from_microsecond(start.parse()?)?, took.parse::<f64>()? / 1000.0));
         }
-        Ok((Answers(answers), happened))
+        Ok((Samples(answers), happened))
     }
 
     /// Measures responses per second for one round without a rate limit.
@@ -152,7 +152,7 @@ impl Target {
 
     /// Sends one request and returns the review's `response`. h2load ignores the body, and a webhook that allows
     /// everything also returns 200.
-    pub(crate) fn ask(&self, trusted: &CertificateDer<'_>) -> anyhow::Result<Value> {
+    pub(crate) fn send_one(&self, trusted: &CertificateDer<'_>) -> anyhow::Result<Value> {
         let mut roots = RootCertStore::empty();
         roots.add(trusted.clone())?;
         let config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))

@@ -14,7 +14,7 @@ use serde_json::Value;
 use crate::cluster::Size;
 use crate::h2load::{self, RATE, Target};
 use crate::memory::{environment, resident};
-use crate::process::{Folder, Process, free_address, given};
+use crate::process::{Process, TempDir, free_address, path_from_env};
 use crate::reviews::{self, CREATION_BYTES};
 use crate::served::{self, BARE_PATH};
 use crate::table::{Table, Turns};
@@ -32,7 +32,7 @@ const TURNS: usize = 11;
 pub(crate) const MANY_TURNS: usize = 51;
 
 /// The fixed-rate comparison with the Go webhook has no target, so it needs fewer rounds.
-const TURNS_OF_PEER: usize = 3;
+const PEER_TURNS: usize = 3;
 
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     table.note("load generator", h2load::describe()?);
@@ -52,12 +52,12 @@ pub(crate) struct Load {
     pub(crate) bare: Target,
     bare_eviction: Target,
     certificate: rcgen::Certificate,
-    folder: Folder,
+    folder: TempDir,
 }
 
 impl Load {
     pub(crate) fn start() -> anyhow::Result<Self> {
-        let folder = Folder::new("load")?;
+        let folder = TempDir::new("load")?;
         let signed = rcgen::generate_simple_self_signed(["localhost".to_owned()])?;
         folder.write(served::CERTIFICATE, signed.cert.pem())?;
         folder.write(served::KEY, signed.signing_key.serialize_pem())?;
@@ -81,9 +81,9 @@ impl Load {
     /// Starts the Go webhook with the same certificate, and checks that it returns the same patch.
     fn start_peer(&self) -> anyhow::Result<(Process, Target)> {
         let address = free_address()?;
-        let mut command = Command::new(given(PEER)?);
+        let mut command = Command::new(path_from_env(PEER)?);
         let mut peer = Process::start(command.arg(self.folder.path()).arg(address.port().to_string()))?;
-        peer.until("the Go webhook is listening", || TcpStream::connect(address).ok())?;
+        peer.wait_until("the Go webhook is listening", || TcpStream::connect(address).ok())?;
         let target = Target { port: address.port(), path: PODS_PATH, body: self.mutate.body.clone() };
         let (ours, theirs) = (self.patch(&self.mutate)?, self.patch(&target)?);
         let is_same = serde_json::from_str::<Value>(&ours)? == serde_json::from_str::<Value>(&theirs)?;
@@ -92,7 +92,7 @@ impl Load {
     }
 
     fn patch(&self, target: &Target) -> anyhow::Result<String> {
-        let response = target.ask(self.certificate.der())?;
+        let response = target.send_one(self.certificate.der())?;
         let patch = response["patch"].as_str().with_context(|| format!("the pod is not patched: {response}"))?;
         Ok(String::from_utf8(BASE64_STANDARD.decode(patch)?)?)
     }
@@ -114,7 +114,7 @@ impl Load {
         let row = format!("{what}: {ours:.0} requests/s; controller-runtime: {theirs:.0}");
         table.at_least(&row, turns.ratio(), 3.0, "times as many");
         let turns =
-            Turns::take(TURNS_OF_PEER, || self.mutate.at_rate(), || peer.at_rate())?.map(|times| times.percentile(99));
+            Turns::take(PEER_TURNS, || self.mutate.at_rate(), || peer.at_rate())?.map(|times| times.percentile(99));
         let (ours, theirs) = turns.medians();
         let row = format!("patch a pod at {RATE} requests/s, p99: {ours:.2} ms; controller-runtime: {theirs:.2} ms");
         table.note(&row, format!("{:.2} times as long", turns.ratio()));
@@ -122,7 +122,7 @@ impl Load {
     }
 
     fn at_rate(&self, table: &mut Table) -> anyhow::Result<()> {
-        let response = self.evict.ask(self.certificate.der())?;
+        let response = self.evict.send_one(self.certificate.der())?;
         ensure!(response["status"]["code"] == 429, "the eviction is not held: {response}");
         for (what, target, bare, most, turns) in [
             ("patch a pod", &self.mutate, &self.bare, 1.25, MANY_TURNS),
@@ -140,9 +140,9 @@ impl Load {
 
     /// Measures responses per second, and the server's CPU time per response in microseconds.
     fn saturated(&self, target: &Target) -> anyhow::Result<(f64, f64)> {
-        let (before, started) = (self.server.processor_time()?, Instant::now());
+        let (before, started) = (self.server.cpu_time()?, Instant::now());
         let rate = target.saturated()?;
-        let cores = self.server.processor_time()?.saturating_sub(before).div_duration_f64(started.elapsed());
+        let cores = self.server.cpu_time()?.saturating_sub(before).div_duration_f64(started.elapsed());
         Ok((rate, cores * 1e6 / rate))
     }
 }

@@ -2,7 +2,7 @@
 
 use std::process::{Command, ExitCode};
 
-use crate::cluster::{Size, filled};
+use crate::cluster::{Size, populated_caches};
 use crate::table::Table;
 
 /// The argument that makes a child process populate the caches.
@@ -20,7 +20,7 @@ pub(crate) fn environment() -> impl Iterator<Item = (&'static str, &'static str)
 /// Measures cache memory. The targets include startup memory, which is approximated by the child process's.
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     for (pods, most) in TARGETS {
-        let Resident { before, after, most_ever } = run(CHILD, pods)?;
+        let Resident { before, after, peak: most_ever } = run(CHILD, pods)?;
         table.at_most(&format!("handover and deletion cost caches with {pods} pods"), after, most, "MiB");
         let each = (after - before) / (pods as f64 / 10_000.0);
         table.note(&format!("memory per 10,000 pods with {pods} pods"), format!("{each:.1} MiB"));
@@ -33,7 +33,7 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
 pub(crate) struct Resident {
     pub(crate) before: f64,
     pub(crate) after: f64,
-    pub(crate) most_ever: f64,
+    pub(crate) peak: f64,
 }
 
 /// Runs a child process and parses the memory use that it prints.
@@ -43,21 +43,21 @@ pub(crate) fn run(child: &str, pods: usize) -> anyhow::Result<Resident> {
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let figures: Vec<f64> = text.split_whitespace().map_while(|figure| figure.parse().ok()).collect();
     match figures.as_slice() {
-        [before, after, most_ever] => Ok(Resident { before: *before, after: *after, most_ever: *most_ever }),
+        [before, after, most_ever] => Ok(Resident { before: *before, after: *after, peak: *most_ever }),
         _ => anyhow::bail!("{child} with {pods} pods printed {text:?} ({})", output.status),
     }
 }
 
 /// Populates the caches, and prints the resident memory before, after and at its peak, in MiB.
 pub(crate) fn child(pods: usize) -> ExitCode {
-    let before = status("VmRSS:");
-    let caches = filled(Size { pods });
-    println!("{before} {} {}", status("VmRSS:"), status("VmHWM:"));
+    let before = own_resident("VmRSS:");
+    let caches = populated_caches(Size { pods });
+    println!("{before} {} {}", own_resident("VmRSS:"), own_resident("VmHWM:"));
     drop(caches);
     ExitCode::SUCCESS
 }
 
-pub(crate) fn status(key: &str) -> f64 {
+pub(crate) fn own_resident(key: &str) -> f64 {
     resident(std::process::id(), key)
 }
 

@@ -10,8 +10,8 @@ use belay_simulate::plan::{PlanOptions, plan};
 use belay_simulate::{Builder, Options};
 use serde_json::json;
 
-use crate::cluster::{Size, filled, node_json, now, pod_json, read};
-use crate::memory::{self, Resident, status};
+use crate::cluster::{Size, node_json, now, pod_json, populated_caches, read};
+use crate::memory::{self, Resident, own_resident};
 use crate::table::Table;
 
 /// The argument that makes a child process populate the caches and compute a plan.
@@ -27,7 +27,7 @@ const DEADLINE: Duration = Duration::from_secs(5);
 
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     for (pods, most) in TARGETS {
-        let Resident { after, most_ever, .. } = memory::run(CHILD, pods)?;
+        let Resident { after, peak: most_ever, .. } = memory::run(CHILD, pods)?;
         table.at_most(&format!("all caches, including the planner's, with {pods} pods"), after, most, "MiB");
         table.at_most(&format!("peak memory while listing and planning {pods} pods"), most_ever, most, "MiB");
     }
@@ -36,15 +36,15 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
 
 /// Populates all caches and plans. Prints the resident memory before, with the caches and at its peak, in MiB.
 pub(crate) fn child(pods: usize) -> ExitCode {
-    let before = status("VmRSS:");
-    let caches = (filled(Size { pods }), cache(Size { pods }));
-    let after = status("VmRSS:");
-    let has_planned = std::thread::scope(|scope| scope.spawn(|| planned(&caches.1)).join());
+    let before = own_resident("VmRSS:");
+    let caches = (populated_caches(Size { pods }), cache(Size { pods }));
+    let after = own_resident("VmRSS:");
+    let has_planned = std::thread::scope(|scope| scope.spawn(|| finds_command(&caches.1)).join());
     if !has_planned.unwrap_or_default() {
         println!("no node can be removed, so the plan is not representative");
         return ExitCode::FAILURE;
     }
-    println!("{before} {after} {}", status("VmHWM:"));
+    println!("{before} {after} {}", own_resident("VmHWM:"));
     ExitCode::SUCCESS
 }
 
@@ -74,9 +74,9 @@ fn cache(size: Size) -> Objects {
 }
 
 /// Plans as the controller does. Returns whether any node can be removed.
-fn planned(objects: &Objects) -> bool {
+fn finds_command(objects: &Objects) -> bool {
     let mut builder = Builder::default();
-    objects.all().into_iter().filter_map(|entry| entry.object().ok()).for_each(|object| builder.take(object));
+    objects.all().into_iter().filter_map(|entry| entry.object().ok()).for_each(|object| builder.add_object(object));
     let (cluster, begun) = (builder.finish(now(), Options::default()), Instant::now());
     plan(&cluster, &PlanOptions::default(), &mut || begun.elapsed() < DEADLINE).command.is_some()
 }

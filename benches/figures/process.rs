@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
-const PAUSE: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A child process that is killed on drop.
 pub(crate) struct Process(Child);
@@ -27,7 +27,7 @@ impl Process {
     }
 
     /// Returns the CPU time that all threads have used so far.
-    pub(crate) fn processor_time(&self) -> anyhow::Result<Duration> {
+    pub(crate) fn cpu_time(&self) -> anyhow::Result<Duration> {
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.id()))?;
         // proc_pid_stat(5): utime and stime are the 12th and 13th fields after the name, in hundredths of a second.
         let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace().skip(11).take(2);
@@ -42,7 +42,7 @@ impl Process {
     }
 
     /// Polls until the closure returns a value. Fails if the process exits or the wait times out.
-    pub(crate) fn until<T>(&mut self, what: &str, mut has_come: impl FnMut() -> Option<T>) -> anyhow::Result<T> {
+    pub(crate) fn wait_until<T>(&mut self, what: &str, mut has_come: impl FnMut() -> Option<T>) -> anyhow::Result<T> {
         let started = Instant::now();
         loop {
             if let Some(found) = has_come() {
@@ -51,8 +51,8 @@ impl Process {
             if let Some(status) = self.0.try_wait()? {
                 bail!("the process exited before {what}: {status}");
             }
-            ensure!(started.elapsed() < PATIENCE, "timed out after {PATIENCE:?} waiting until {what}");
-            std::thread::sleep(PAUSE);
+            ensure!(started.elapsed() < TIMEOUT, "timed out after {TIMEOUT:?} waiting until {what}");
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 }
@@ -65,9 +65,9 @@ impl Drop for Process {
 }
 
 /// A temporary directory that is removed on drop.
-pub(crate) struct Folder(PathBuf);
+pub(crate) struct TempDir(PathBuf);
 
-impl Folder {
+impl TempDir {
     pub(crate) fn new(purpose: &str) -> anyhow::Result<Self> {
         let path = std::env::temp_dir().join(format!("belay-figures-{}-{purpose}", std::process::id()));
         std::fs::create_dir_all(&path).with_context(|| format!("cannot create {}", path.display()))?;
@@ -86,7 +86,7 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for TempDir {
     fn drop(&mut self) {
         let _ = std::fs::remove_dir_all(&self.0);
     }
@@ -98,7 +98,7 @@ pub(crate) fn free_address() -> anyhow::Result<SocketAddr> {
 }
 
 /// Returns the path of a binary that `cargo xtask bench` built and passed in `variable`.
-pub(crate) fn given(variable: &str) -> anyhow::Result<PathBuf> {
+pub(crate) fn path_from_env(variable: &str) -> anyhow::Result<PathBuf> {
     let path = std::env::var_os(variable).map(PathBuf::from);
     path.with_context(|| format!("{variable} is not set; run this benchmark with `cargo xtask bench`"))
 }

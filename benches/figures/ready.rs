@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 
-use crate::api::Api;
+use crate::api::FakeApiServer;
 use crate::cluster::Size;
 use crate::memory::resident;
 use crate::table::{Table, Times, millis};
@@ -12,20 +12,20 @@ use crate::table::{Table, Times, millis};
 const SIZE: Size = Size { pods: 10_000 };
 
 /// Limited to keep the benchmark short.
-const TIMES: usize = 5;
+const REPETITIONS: usize = 5;
 
 /// The memory used for the initial lists is freed within this time. Meanwhile the process is probed, as by a kubelet.
-const AT_REST_AFTER: Duration = Duration::from_secs(1);
+const IDLE_AFTER: Duration = Duration::from_secs(1);
 
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
-    let api = Api::start(SIZE)?;
-    let starts = (0..TIMES).map(|_| start(&api)).collect::<anyhow::Result<Vec<_>>>()?;
+    let api = FakeApiServer::start(SIZE)?;
+    let starts = (0..REPETITIONS).map(|_| start(&api)).collect::<anyhow::Result<Vec<_>>>()?;
     let of = |figure: fn(&Start) -> f64| Times::from(starts.iter().map(figure).collect::<Vec<_>>()).percentile(50);
-    let what = format!("time to readiness with {} pods, median of {TIMES}", SIZE.pods);
+    let what = format!("time to readiness with {} pods, median of {REPETITIONS}", SIZE.pods);
     table.at_most(&what, of(|start| start.millis), 2000.0, "ms");
     let what = format!("webhook memory with {} pods, 1 s after readiness", SIZE.pods);
     table.at_most(&what, of(|start| start.resident), 64.0, "MiB");
-    table.note("peak webhook memory during startup", format!("{:.2} MiB", of(|start| start.most)));
+    table.note("peak webhook memory during startup", format!("{:.2} MiB", of(|start| start.peak)));
     Ok(())
 }
 
@@ -36,18 +36,18 @@ struct Start {
     /// Resident memory when idle, in MiB.
     resident: f64,
     /// Peak resident memory, in MiB.
-    most: f64,
+    peak: f64,
 }
 
-fn start(api: &Api) -> anyhow::Result<Start> {
+fn start(api: &FakeApiServer) -> anyhow::Result<Start> {
     let started = Instant::now();
     let webhook = api.start_webhook()?;
     let millis = millis(started.elapsed());
     let ready = Instant::now();
-    while ready.elapsed() < AT_REST_AFTER {
-        std::thread::sleep(AT_REST_AFTER / 20);
+    while ready.elapsed() < IDLE_AFTER {
+        std::thread::sleep(IDLE_AFTER / 20);
         ensure!(webhook.is_ready(), "the webhook is no longer ready");
     }
     let process = webhook.process.id();
-    Ok(Start { millis, resident: resident(process, "VmRSS:"), most: resident(process, "VmHWM:") })
+    Ok(Start { millis, resident: resident(process, "VmRSS:"), peak: resident(process, "VmHWM:") })
 }

@@ -16,7 +16,7 @@ use belay_cluster::settings::Settings;
 use belay_cluster::tasks::Tasks;
 use belay_cluster::watch::Sink as _;
 use belay_webhook::recorder::Recorder;
-use belay_webhook::{Handlers, router, runtime, unserved};
+use belay_webhook::{Handlers, fail_open, router, runtime};
 use bytes::Bytes;
 use http::{HeaderValue, header};
 use rustls::pki_types::pem::PemObject as _;
@@ -27,7 +27,7 @@ use tokio_util::sync::CancellationToken;
 use webhook_certs::CertResolver;
 use webhook_server::{Options, Server, Telemetry};
 
-use crate::cluster::{Size, filled, read};
+use crate::cluster::{Size, populated_caches, read};
 use crate::reviews::Workload;
 
 /// The argument that makes a child process serve.
@@ -56,8 +56,8 @@ async fn serve(pods: usize) -> anyhow::Result<()> {
     // The `belay` binary does the same at startup.
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let stop = CancellationToken::new();
-    let (index, costs) = filled(Size { pods });
-    fill_workload(&index);
+    let (index, costs) = populated_caches(Size { pods });
+    insert_workload(&index);
     let metrics = Arc::new(Metrics::default());
     let telemetry = metrics.register(Telemetry::register);
     let endpoints = router(Arc::new(handlers(index, metrics, &stop)?));
@@ -65,11 +65,11 @@ async fn serve(pods: usize) -> anyhow::Result<()> {
     let resolver = CertResolver::new();
     resolver.set_certified(certificate()?);
     let tls = resolver.server_config()?;
-    let bare = Router::new().route(BARE_PATH, post(answer_nothing));
+    let bare = Router::new().route(BARE_PATH, post(bare_handler));
     for router in [endpoints, bare] {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         println!("{}", listener.local_addr()?.port());
-        let server = Server::https(Arc::clone(&tls), router).fallback(unserved).telemetry(telemetry.clone());
+        let server = Server::https(Arc::clone(&tls), router).fallback(fail_open).telemetry(telemetry.clone());
         let options = Options { linger: std::time::Duration::ZERO, ..Options::default() };
         tokio::spawn(server.options(options).serve(listener, stop.clone()));
     }
@@ -80,7 +80,7 @@ async fn serve(pods: usize) -> anyhow::Result<()> {
 }
 
 /// Returns a constant response, to measure the fixed cost of a request.
-async fn answer_nothing(_body: Bytes) -> ([(header::HeaderName, HeaderValue); 1], &'static str) {
+async fn bare_handler(_body: Bytes) -> ([(header::HeaderName, HeaderValue); 1], &'static str) {
     let json = HeaderValue::from_static("application/json");
     let answer =
         r#"{"apiVersion":"admission.k8s.io/v1","kind":"AdmissionReview","response":{"uid":"0","allowed":true}}"#;
@@ -98,18 +98,18 @@ fn handlers(index: Index, metrics: Arc<Metrics>, stop: &CancellationToken) -> an
     // There is no API server. The request path does not need one, and the recorder's writes fail.
     let client = kube::Client::try_from(kube::Config::new("http://127.0.0.1:1".parse()?))?;
     let recorder = Recorder::start(&client, 20, Arc::clone(&metrics), &Tasks::new(stop.clone()), stop);
-    let settings = Arc::new(ArcSwap::from_pointee(Settings::of(&config, "belay-system")));
+    let settings = Arc::new(ArcSwap::from_pointee(Settings::from_config(&config, "belay-system")));
     Ok(Handlers::new(index, settings, recorder, metrics))
 }
 
-fn fill_workload(index: &Index) {
+fn insert_workload(index: &Index) {
     let Workload { deployment, set, pod, policy, hold } = Workload::new();
     let mut sink = IndexSink(index.clone());
     sink.apply(project::deployment(&read(deployment)));
     sink.apply(project::replica_set(&read(set)));
     sink.apply(project::pod(&read(pod), true));
     let view = project::policy(&read(policy));
-    let target = Target::of(Some("web"), None);
+    let target = Target::parse(Some("web"), None);
     let (resource_version, uid) = ("1".to_owned(), "h".to_owned());
     sink.apply(Policy { view, target, generation: 1, resource_version, uid, status: None });
     sink.apply(project::hold(&read(hold)));

@@ -4,7 +4,7 @@
 use anyhow::ensure;
 use belay_webhook::{BINDINGS_PATH, EVICTION_PATH};
 
-use crate::api::Api;
+use crate::api::FakeApiServer;
 use crate::cluster::Size;
 use crate::h2load::{RATE, Target, wait_turns};
 use crate::reviews;
@@ -16,10 +16,10 @@ const SIZE: Size = Size { pods: 50_000 };
 const TURNS: usize = 9;
 
 /// The length of the idle phase, in rounds. It roughly matches a list, because more samples give a slower tail.
-const REST: u32 = 4;
+const IDLE_TURNS: u32 = 4;
 
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
-    let api = Api::start(SIZE)?;
+    let api = FakeApiServer::start(SIZE)?;
     let mut webhook = api.start_webhook()?;
     let port = webhook.port;
     let eviction = Target { port, path: EVICTION_PATH, body: api.folder.write("eviction", reviews::eviction())? };
@@ -28,10 +28,11 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     for (what, target, sign) in [("hold an eviction", &eviction, "status"), ("patch a binding", &bind, "patch")] {
         let mut turns = Vec::new();
         for _ in 0..TURNS {
-            let (answers, (rest, list)) = target.at_rate_while(|| Ok((wait_turns(REST), api.relist(&mut webhook)?)))?;
+            let (answers, (rest, list)) =
+                target.at_rate_while(|| Ok((wait_turns(IDLE_TURNS), api.relist(&mut webhook)?)))?;
             turns.push((answers.during(&list)?, answers.during(&rest)?));
             lists.push(list.end.duration_since(list.start).as_secs_f64());
-            let response = target.ask(&api.authority)?;
+            let response = target.send_one(&api.ca_certificate)?;
             ensure!(!response[sign].is_null(), "{} allowed the request unchanged: {response}", target.path);
         }
         let what = format!("{what} at {RATE} requests/s while re-listing {} pods", SIZE.pods);

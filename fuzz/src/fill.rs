@@ -1,8 +1,8 @@
 //! Populates the webhook's cache with one pod for each case that gets a different response.
 
 use belay_api::config::DeletionCost;
-use belay_cluster::cache::costs::Costs;
-use belay_cluster::cache::index::{BusyPodSink, Index, IndexSink, OwnerSink, Policy, SeenNode, Target};
+use belay_cluster::cache::costs::DeletionCostCache;
+use belay_cluster::cache::index::{BusyPodSink, Index, IndexSink, ObservedNode, OwnerSink, Policy, Target};
 use belay_cluster::clock::Clock;
 use belay_cluster::project;
 use belay_cluster::project::busy::OwnerFields;
@@ -57,7 +57,7 @@ pub(crate) fn index(index: &Index) {
     let mut sink = IndexSink(index.clone());
     for name in ["node-1", "node-2"] {
         let node: NodeSubset = read(json!({ "metadata": { "name": name } }));
-        sink.apply(SeenNode { view: project::node(&node), at: Clock::wall() });
+        sink.apply(ObservedNode { view: project::node(&node), at: Clock::wall() });
     }
     sink.apply(project::deployment(&read::<DeploymentSubset>(json!({
         "metadata": { "namespace": NAMESPACE, "name": "web", "uid": "web-uid", "generation": 1, "resourceVersion": "1",
@@ -75,7 +75,7 @@ pub(crate) fn index(index: &Index) {
     }));
     let view = project::policy(&policy);
     let (resource_version, uid) = ("1".into(), "h".into());
-    let target = Target::of(Some("web"), None);
+    let target = Target::parse(Some("web"), None);
     sink.apply(Policy { view, target, generation: 1, resource_version, uid, status: None });
     let hold: belay_api::EvictionHold = read(json!({
         "apiVersion": "belay.dev/v1alpha1", "kind": "EvictionHold",
@@ -101,7 +101,7 @@ pub(crate) fn index(index: &Index) {
 }
 
 /// Returns a cache with two ranked nodes, and a ReplicaSet whose pods get a deletion cost when they are bound.
-pub(crate) fn costs(options: &DeletionCost) -> Costs {
+pub(crate) fn costs(options: &DeletionCost) -> DeletionCostCache {
     let mut cluster = Cluster::new(options.options(), SignedDuration::from_mins(10)).only_ranks();
     let now = Clock::wall();
     for name in ["node-1", "node-2"] {
@@ -110,5 +110,5 @@ pub(crate) fn costs(options: &DeletionCost) -> Costs {
     }
     cluster.put_set(project::cost::set(&read(replica_set("many", "1", None, 3))));
     cluster.reconcile(now);
-    Costs::new(cluster)
+    DeletionCostCache::new(cluster)
 }

@@ -21,7 +21,7 @@ use belay_api::config::Config;
 use belay_cluster::settings::Settings;
 use belay_decide::busy::expression::{Expression, Inputs};
 use belay_snapshot::{Cluster, Manifests};
-use belay_webhook::review::{Answer, Eviction, Review};
+use belay_webhook::review::{AdmissionResponse, Eviction, Review};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
@@ -39,7 +39,7 @@ pub fn review(data: &[u8]) {
         // Only serde accepts a JSON array as a struct.
         let whole: Value = serde_json::from_slice(data).unwrap_or_default();
         if whole["request"].is_object() && !whole["request"]["userInfo"].is_array() {
-            let skimmed: Option<Review<'_>> = Review::parse_whole(data);
+            let skimmed: Option<Review<'_>> = Review::parse_with_object(data);
             assert_eq!(format!("{skimmed:?}"), format!("{:?}", Some(strictly)));
         }
     }
@@ -49,7 +49,8 @@ pub fn review(data: &[u8]) {
         assert!(eviction.uid().is_none_or(|uid| !uid.is_empty()));
     }
     let words = format!("{} {eviction:?}", request.user(), eviction = request.name);
-    let bytes = Answer::allow_with(words.clone()).encode(review.api_version.as_deref(), &request.uid);
+    let bytes =
+        AdmissionResponse::allow_with_warning(words.clone()).encode(review.api_version.as_deref(), &request.uid);
     let answer: Value = serde_json::from_slice(&bytes).expect("the response is JSON");
     assert_eq!(answer["response"], json!({ "uid": request.uid, "allowed": true, "warnings": [words] }));
 }
@@ -73,7 +74,7 @@ pub fn config(data: &[u8]) {
         Ok(config) => {
             let (rules, selects) = config.busy_hints.compile().expect("an accepted configuration compiles");
             assert_eq!(rules.len(), selects.len());
-            let settings = Settings::of(&config, "belay-system");
+            let settings = Settings::from_config(&config, "belay-system");
             assert!(settings.rules.excludes("belay-system") && settings.rules.excludes("kube-system"));
             assert!(config.leader_election.renew_deadline < config.leader_election.lease_duration);
             assert_eq!(Config::parse(Path::new("config.yaml"), text).expect("it was accepted"), config);
@@ -106,13 +107,13 @@ pub fn snapshot(data: &[u8]) {
         cluster.write(&mut text).expect("writing to memory succeeds");
         text
     };
-    match Cluster::of_text("a file", data) {
+    match Cluster::from_reader("a file", data) {
         Ok(cluster) => {
             let text = written(&cluster);
-            let again = Cluster::of_text("a snapshot", text.as_slice()).expect("a written snapshot can be read");
+            let again = Cluster::from_reader("a snapshot", text.as_slice()).expect("a written snapshot can be read");
             assert_eq!(String::from_utf8(written(&again)), String::from_utf8(text));
             // Only an invalid configuration can make anonymization fail.
-            let has_configuration = !cluster.about.configurations.is_empty();
+            let has_configuration = !cluster.info.configurations.is_empty();
             assert!(cluster.anonymised().is_ok() || has_configuration);
         }
         Err(error) => {
@@ -124,7 +125,7 @@ pub fn snapshot(data: &[u8]) {
 
 /// Checks that each pod generated from manifests has a namespace and a unique name, and that a parse error is one line.
 pub fn manifests(data: &[u8]) {
-    match Manifests::of_text("a file", data).map(|manifests| manifests.apply("default")) {
+    match Manifests::from_reader("a file", data).map(|manifests| manifests.apply("default")) {
         Ok(Ok(applied)) => {
             let names: BTreeSet<_> =
                 applied.pods.iter().map(|pod| (&pod.metadata.namespace, &pod.metadata.name)).collect();

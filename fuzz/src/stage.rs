@@ -8,22 +8,22 @@ use arc_swap::ArcSwap;
 use axum::Router;
 use axum::body::{Body, Bytes, to_bytes};
 use base64::Engine as _;
-use belay_api::config::{Config, Selects};
+use belay_api::config::{Config, RuleSelector};
 use belay_cluster::cache::index::Index;
 use belay_cluster::clock::Clock;
 use belay_cluster::live::pods::LiveReader;
 use belay_cluster::metrics::Metrics;
-use belay_cluster::project::cost::LeftOut;
+use belay_cluster::project::cost::CostExclusions;
 use belay_cluster::settings::Settings;
 use belay_cluster::tasks::Tasks;
 use belay_cluster::watch::RuleHealth;
-use belay_cluster::watch::discovery::{Resources, Served};
+use belay_cluster::watch::discovery::{Resources, ServedKind};
 use belay_decide::lifecycle;
-use belay_webhook::bindings::BindTime;
+use belay_webhook::bindings::BindingState;
 use belay_webhook::pods;
 use belay_webhook::recorder::Recorder;
 use belay_webhook::review::Review;
-use belay_webhook::{BINDINGS_PATH, BUSY_PATH, EVICTION_PATH, Handlers, PODS_PATH, router, unserved};
+use belay_webhook::{BINDINGS_PATH, BUSY_PATH, EVICTION_PATH, Handlers, PODS_PATH, fail_open, router};
 use http::{HeaderValue, Request, Response, StatusCode, Uri, header};
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
@@ -75,8 +75,8 @@ pub(crate) struct Stage {
     runtime: Runtime,
     config: Config,
     index: Index,
-    selects: Arc<Vec<Selects>>,
-    left_out: LeftOut,
+    selects: Arc<Vec<RuleSelector>>,
+    left_out: CostExclusions,
     client: Client,
     resources: Resources,
     recorder: Recorder,
@@ -90,11 +90,11 @@ impl Stage {
         let entered = runtime.enter();
         let config = Config::parse("config.yaml".as_ref(), CONFIG).expect("the configuration is valid");
         let (rules, selects) = config.busy_hints.compile().expect("the rules are valid");
-        let left_out = LeftOut::of(config.rules("belay-system"), &selects, &rules);
+        let left_out = CostExclusions::new(config.rules("belay-system"), &selects, &rules);
         let index = Index::new(rules);
         fill::index(&index);
         let resources = Resources::default();
-        resources.set(&lifecycle::eviction(), Some(Served::built_in::<Pod>()));
+        resources.set(&lifecycle::eviction(), Some(ServedKind::built_in::<Pod>()));
         let api_server = tower::service_fn(async |request| Ok::<_, Infallible>(serve(&request)));
         let client = Client::new(api_server, "default");
         let metrics = Arc::new(Metrics::default());
@@ -109,11 +109,11 @@ impl Stage {
     fn webhook(&self) -> Router {
         let live = LiveReader::new(self.client.clone(), self.resources.clone());
         let costs = fill::costs(&self.config.deletion_cost);
-        let settings = Arc::new(ArcSwap::from_pointee(Settings::of(&self.config, "belay-system")));
+        let settings = Arc::new(ArcSwap::from_pointee(Settings::from_config(&self.config, "belay-system")));
         router(Arc::new(Handlers {
             rule_health: RuleHealth { pods: Vec::new(), inputs: vec![Vec::new(); self.index.rules().len()] },
             selects: Arc::clone(&self.selects),
-            bind_time: Some(BindTime::new(costs, Vec::new(), self.left_out.clone())),
+            bindings: Some(BindingState::new(costs, Vec::new(), self.left_out.clone())),
             live: Some(live),
             resources: self.resources.clone(),
             clock: self.clock,
@@ -129,7 +129,8 @@ impl Stage {
     pub(crate) fn check(&self, body: &[u8]) -> Vec<String> {
         let readable = Review::parse(body).ok().and_then(|review| Some(review.request?.uid.into_owned()));
         // Most fields of a new pod are skipped without validation.
-        let readable_pod = Review::<pods::Pod<'_>>::parse_whole(body).and_then(|review| Some(review.request?.uid));
+        let readable_pod =
+            Review::<pods::Pod<'_>>::parse_with_object(body).and_then(|review| Some(review.request?.uid));
         let webhook = self.webhook();
         let mut kinds = Vec::new();
         for path in [EVICTION_PATH].into_iter().chain(MUTATING) {
@@ -159,7 +160,7 @@ impl Stage {
         let bytes = Bytes::copy_from_slice(body);
         let (uri, json) = (Uri::from_static(EVICTION_PATH), HeaderValue::from_static("application/json"));
         for reason in [UnservedReason::Overloaded, UnservedReason::Panicked, UnservedReason::TimedOut] {
-            let response = unserved(Unserved { reason, uri: &uri, content_type: Some(&json), body: &bytes });
+            let response = fail_open(Unserved { reason, uri: &uri, content_type: Some(&json), body: &bytes });
             if let Some(response) = self.judge(readable.as_deref(), response) {
                 assert!(response["allowed"] == true && response["warnings"].is_array(), "{response}");
             }

@@ -3,7 +3,7 @@ use kube::core::Status;
 use super::*;
 
 #[test]
-fn an_error_says_what_to_do_about_it() {
+fn api_error_includes_remedy() {
     let api = |code: u16, message: &str| {
         kube::Error::Api(Box::new(Status { code, message: message.to_owned(), ..Status::default() }))
     };

@@ -10,18 +10,18 @@ use kube::{Api, Client};
 use parking_lot::Mutex;
 
 use super::report::Cleaned;
-use super::{PAGE, PASSES, unreadable};
+use super::{PAGE_SIZE, PASSES, read_error};
 use belay_api::ConsolidationPlan;
 use belay_api::consolidation_plan::{NAME, OBJECT};
-use belay_cluster::apply::commands::{in_order, perform, target};
+use belay_cluster::apply::commands::{perform, perform_in_order, target};
 use belay_cluster::apply::{ApplyError, with_timeout};
 use belay_cluster::client::{node_claims, nodes};
 use belay_cluster::clock::Clock;
-use belay_cluster::live::commands::{check_replacement_pods, claim_view, node_view, read, recorded};
+use belay_cluster::live::commands::{check_replacement_pods, claim_view, node_view, read, recorded_state};
 use belay_cluster::rate::TokenBucket;
 
 /// Returns what [`undo`] would remove. Returns `None` if Karpenter is not installed or a read is forbidden.
-pub(super) async fn left(client: &Client) -> anyhow::Result<Option<Vec<Cleaned>>> {
+pub(super) async fn leftovers(client: &Client) -> anyhow::Result<Option<Vec<Cleaned>>> {
     let Some(mut seen) = read_state(client).await? else { return Ok(None) };
     // Skip to the writes that follow the recording of the withdrawal.
     seen.execution.iter_mut().filter(|it| it.step != Step::Deleting).for_each(|it| it.step = Step::Withdrawing);
@@ -39,7 +39,7 @@ pub(super) async fn undo(client: &Client, rate: &TokenBucket, done: &mut Vec<Cle
         if actions.is_empty() {
             return Ok(());
         }
-        let written = in_order(&actions, |action| async move {
+        let written = perform_in_order(&actions, |action| async move {
             rate.take().await;
             let (kind, name) = target(action);
             if with_timeout(format!("{kind} {name}"), perform(client, action)).await? {
@@ -58,7 +58,7 @@ pub(super) async fn undo(client: &Client, rate: &TokenBucket, done: &mut Vec<Cle
 }
 
 fn actions(seen: &ObservedState) -> Vec<Action> {
-    match next(&Input { seen, executes: false, refusal: None, verdict: None, now: Clock::wall() }) {
+    match next(&Input { observed: seen, executes: false, refusal: None, verdict: None, now: Clock::wall() }) {
         Next::Write(actions) => actions,
         Next::Idle | Next::Wait | Next::Validate(_) => Vec::new(),
     }
@@ -66,10 +66,10 @@ fn actions(seen: &ObservedState) -> Vec<Action> {
 
 async fn read_state(client: &Client) -> anyhow::Result<Option<ObservedState>> {
     let seen = async {
-        let claims = all(&node_claims(client), "NodeClaims", |claim| Ok(claim_view(&read(claim)?))).await?;
-        let nodes = all(&nodes(client), "nodes", |node| Ok(node_view(&read(node)?))).await?;
+        let claims = list_all(&node_claims(client), "NodeClaims", |claim| Ok(claim_view(&read(claim)?))).await?;
+        let nodes = list_all(&nodes(client), "nodes", |node| Ok(node_view(&read(node)?))).await?;
         let plan = with_timeout(OBJECT.to_owned(), Api::<ConsolidationPlan>::all(client.clone()).get_opt(NAME)).await?;
-        let mut seen = ObservedState { nodes, claims, ..recorded(plan.as_ref()) };
+        let mut seen = ObservedState { nodes, claims, ..recorded_state(plan.as_ref()) };
         check_replacement_pods(client, &mut seen).await.map(|()| seen)
     };
     match seen.await {
@@ -81,16 +81,18 @@ async fn read_state(client: &Client) -> anyhow::Result<Option<ObservedState>> {
             tracing::info!(why = message, "skipping consolidation cleanup: missing permission");
             Ok(None)
         }
-        Err(error) => Err(unreadable(error).context("consolidation cleanup failed (skip it with --keep-consolidation)")),
+        Err(error) => {
+            Err(read_error(error).context("consolidation cleanup failed (skip it with --keep-consolidation)"))
+        }
     }
 }
 
-async fn all<V>(
+async fn list_all<V>(
     api: &Api<DynamicObject>,
     what: &str,
     view: impl Fn(&DynamicObject) -> kube::Result<V>,
 ) -> Result<Vec<V>, ApplyError> {
-    let (mut page, mut views) = (ListParams::default().limit(PAGE), Vec::new());
+    let (mut page, mut views) = (ListParams::default().limit(PAGE_SIZE), Vec::new());
     loop {
         let list = async {
             let list = api.list(&page).await?;
@@ -127,5 +129,5 @@ fn cleaned(action: &Action) -> Option<Cleaned> {
         uid: String::new(),
         resource_version: String::new(),
     };
-    Some(Cleaned::of(kind, &object, [key]))
+    Some(Cleaned::new(kind, &object, [key]))
 }

@@ -5,15 +5,15 @@ use kube::api::ListParams;
 use kube::{Api, Client};
 
 use super::report::Cleaned;
-use super::{Pass, unreadable};
+use super::{Pass, read_error};
 use belay_cluster::apply::{ApplyError, holds, with_timeout};
-use belay_cluster::fill;
+use belay_cluster::populate;
 use belay_cluster::rate::TokenBucket;
 
 /// Deletes the holds of unfinished handovers. If `rate` is `None`, only lists them.
 pub(super) async fn pass(client: &Client, rate: Option<&TokenBucket>) -> anyhow::Result<Pass> {
     let all = Api::all(client.clone());
-    let mut pass = Pass { is_whole: true, ..Pass::default() };
+    let mut pass = Pass { is_complete: true, ..Pass::default() };
     let listed = match with_timeout("the list of EvictionHolds".to_owned(), all.list(&ListParams::default())).await {
         Ok(listed) => listed.items,
         // The CRD is not installed.
@@ -23,11 +23,11 @@ pub(super) async fn pass(client: &Client, rate: Option<&TokenBucket>) -> anyhow:
             tracing::warn!(%message, "skipping EvictionHold cleanup: missing permission to list them");
             Vec::new()
         }
-        Err(error) => return Err(unreadable(error)),
+        Err(error) => return Err(read_error(error)),
     };
-    let of_handovers = listed.iter().filter_map(fill::hold).filter(|hold| hold.spec.reason == HoldReason::Handover);
+    let of_handovers = listed.iter().filter_map(populate::hold).filter(|hold| hold.spec.reason == HoldReason::Handover);
     for hold in of_handovers.filter(|hold| hold.status.phase != Phase::Completed).map(|hold| hold.object()) {
-        let cleaned = Cleaned::of("EvictionHold", &hold, []);
+        let cleaned = Cleaned::new("EvictionHold", &hold, []);
         pass.found += 1;
         if let Some(rate) = rate {
             rate.take().await;

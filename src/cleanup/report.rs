@@ -20,7 +20,7 @@ pub(super) struct Cleaned {
 }
 
 impl Cleaned {
-    pub(super) fn of<'a>(kind: &'static str, object: &ObjectRef, keys: impl IntoIterator<Item = &'a str>) -> Self {
+    pub(super) fn new<'a>(kind: &'static str, object: &ObjectRef, keys: impl IntoIterator<Item = &'a str>) -> Self {
         let keys = keys.into_iter().map(str::to_owned).collect();
         Self { kind, namespace: object.namespace.clone(), name: object.name.clone(), keys }
     }
@@ -48,7 +48,7 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    pub(super) fn of(dry_run: bool, objects: Vec<Cleaned>) -> Self {
+    pub(super) fn new(dry_run: bool, objects: Vec<Cleaned>) -> Self {
         let mut report = Self { dry_run, pods: 0, surges: 0, objects: Vec::new() };
         report.add(objects);
         report

@@ -12,11 +12,11 @@ use kube::{Api, Client, Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use super::unreadable;
+use super::read_error;
 use belay_cluster::apply::{ApplyError, belay_patch_params, with_timeout};
 
 /// Timeout for the controller to stop or roll out. Termination takes at most 30 seconds, but a rollout pulls an image.
-const QUIET_WITHIN: Duration = Duration::from_mins(3);
+const WAIT_TIMEOUT: Duration = Duration::from_mins(3);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -26,13 +26,13 @@ const CONTROLLER_PODS: &str = "app.kubernetes.io/part-of=belay,app.kubernetes.io
 /// Annotations that Helm (and therefore Flux) and Argo CD set on the objects they install. Only these tools run a hook
 /// at the right time; `kubectl apply` creates the hook's Job like any other object. The Helm release's status cannot be
 /// used instead, because it changes to `uninstalling` only after the hook has run.
-const RUNS_HOOKS: [&str; 2] = ["meta.helm.sh/release-name", "argocd.argoproj.io/tracking-id"];
+const INSTALLER_ANNOTATIONS: [&str; 2] = ["meta.helm.sh/release-name", "argocd.argoproj.io/tracking-id"];
 
 /// Argo CD's field manager. It identifies Argo CD when it tracks objects by a label that every chart sets.
-const ARGO_CD: &str = "argocd-controller";
+const ARGO_CD_FIELD_MANAGER: &str = "argocd-controller";
 
 /// The controller Deployment and the webhook configurations of a Belay installation.
-pub(crate) struct Release<'a> {
+pub(crate) struct Installation<'a> {
     pub(crate) client: &'a Client,
     pub(crate) namespace: &'a str,
     pub(crate) controller: &'a str,
@@ -40,7 +40,7 @@ pub(crate) struct Release<'a> {
     pub(crate) mutating: &'a str,
 }
 
-impl Release<'_> {
+impl Installation<'_> {
     fn object(&self) -> String {
         format!("Deployment {}/{}", self.namespace, self.controller)
     }
@@ -50,7 +50,7 @@ impl Release<'_> {
     }
 
     async fn deployment(&self) -> anyhow::Result<Option<Deployment>> {
-        with_timeout(self.object(), self.deployments().get_opt(self.controller)).await.map_err(unreadable)
+        with_timeout(self.object(), self.deployments().get_opt(self.controller)).await.map_err(read_error)
     }
 
     /// Returns whether Belay was installed by a tool that runs the uninstall hook only during an uninstall. Returns
@@ -61,14 +61,18 @@ impl Release<'_> {
             None => self.configuration().await?.map(|found| found.metadata),
         };
         Ok(meta.map(|meta| {
-            meta.annotations.iter().flatten().any(|(key, _)| RUNS_HOOKS.contains(&&**key))
-                || meta.managed_fields.iter().flatten().any(|fields| fields.manager.as_deref() == Some(ARGO_CD))
+            meta.annotations.iter().flatten().any(|(key, _)| INSTALLER_ANNOTATIONS.contains(&&**key))
+                || meta
+                    .managed_fields
+                    .iter()
+                    .flatten()
+                    .any(|fields| fields.manager.as_deref() == Some(ARGO_CD_FIELD_MANAGER))
         }))
     }
 
     async fn configuration(&self) -> anyhow::Result<Option<MutatingWebhookConfiguration>> {
         let (api, object) = (Api::all(self.client.clone()), format!("MutatingWebhookConfiguration {}", self.mutating));
-        with_timeout(object, api.get_opt(self.mutating)).await.map_err(unreadable)
+        with_timeout(object, api.get_opt(self.mutating)).await.map_err(read_error)
     }
 
     /// Deletes the validating and then the mutating webhook configuration, and then scales the controller to zero. The
@@ -79,34 +83,35 @@ impl Release<'_> {
     pub(super) async fn stop(&self) -> anyhow::Result<bool> {
         let deployment = self.deployment().await?;
         if deployment.is_none() {
-            self.ensure_release_matches().await?;
+            self.ensure_names_match().await?;
         }
-        self.write(true).await.context("cannot stop Belay; nothing was changed, and Belay is still running")?;
-        let is_webhook_active = self.write(false).await?;
+        self.disable(true).await.context("cannot stop Belay; nothing was changed, and Belay is still running")?;
+        let is_webhook_active = self.disable(false).await?;
         if let Some(deployment) = deployment {
-            let (of_controller, what) = (pods_of(deployment)?, format!("the pods of {} to terminate", self.object()));
-            eventually(&what, async || self.no_pods(&of_controller, |_| true).await).await?;
+            let (of_controller, what) =
+                (pod_list_params(deployment)?, format!("the pods of {} to terminate", self.object()));
+            wait_for(&what, async || self.ensure_no_pods(&of_controller, |_| true).await).await?;
         }
         Ok(is_webhook_active)
     }
 
     /// Fails if the names point to the wrong objects. A typo must not delete the webhooks and leave the controller
     /// running.
-    async fn ensure_release_matches(&self) -> anyhow::Result<()> {
+    async fn ensure_names_match(&self) -> anyhow::Result<()> {
         let entries = self.configuration().await?.and_then(|found| found.webhooks).unwrap_or_default();
         let mut namespaces = entries.into_iter().filter_map(|entry| Some(entry.client_config.service?.namespace));
         if let Some(other) = namespaces.find(|namespace| namespace != self.namespace) {
             bail!("Belay runs in the namespace {other}, not in {}; set --belay-namespace", self.namespace);
         }
         let (controllers, object) = (ListParams::default().labels(CONTROLLER_PODS), self.object());
-        self.no_pods(&controllers, |pod| pod.deletion_timestamp.is_none()).await.with_context(|| {
+        self.ensure_no_pods(&controllers, |pod| pod.deletion_timestamp.is_none()).await.with_context(|| {
             format!(
                 "{object} not found, but controller pods are running; check --controller and --mutating-configuration"
             )
         })
     }
 
-    async fn write(&self, dry_run: bool) -> Result<bool, ApplyError> {
+    async fn disable(&self, dry_run: bool) -> Result<bool, ApplyError> {
         let is_webhook_active = match self.delete::<ValidatingWebhookConfiguration>(self.validating, dry_run).await {
             // Custom roles may lack this permission. Without a controller, the webhook starts no handovers.
             Err(ApplyError::Forbidden { message, .. }) if message.contains("cannot delete resource") => {
@@ -124,7 +129,7 @@ impl Release<'_> {
         self.delete::<MutatingWebhookConfiguration>(self.mutating, dry_run).await?;
         let (zero, params) =
             (Patch::Merge(json!({ "spec": { "replicas": 0 } })), PatchParams { dry_run, ..belay_patch_params() });
-        unless_gone(
+        ignore_not_found(
             with_timeout(self.object(), self.deployments().patch_scale(self.controller, &params, &zero)).await,
         )?;
         Ok(is_webhook_active)
@@ -135,15 +140,15 @@ impl Release<'_> {
         K: Resource<DynamicType = ()> + Clone + DeserializeOwned + std::fmt::Debug,
     {
         let (api, params) = (Api::<K>::all(self.client.clone()), DeleteParams { dry_run, ..DeleteParams::default() });
-        unless_gone(with_timeout(format!("{} {name}", K::kind(&())), api.delete(name, &params)).await)
+        ignore_not_found(with_timeout(format!("{} {name}", K::kind(&())), api.delete(name, &params)).await)
     }
 
     /// Waits until the controller pods with the old configuration are gone, because they would undo the cleanup.
     pub(super) async fn await_rollout(&self) -> anyhow::Result<()> {
-        eventually(&format!("the rollout of {}", self.object()), async || {
+        wait_for(&format!("the rollout of {}", self.object()), async || {
             let Some(deployment) = self.deployment().await? else {
                 // All capabilities are disabled, so there is no Deployment. Its pods may still be terminating.
-                return self.no_pods(&ListParams::default().labels(CONTROLLER_PODS), |_| true).await;
+                return self.ensure_no_pods(&ListParams::default().labels(CONTROLLER_PODS), |_| true).await;
             };
             let status = deployment.status.clone().unwrap_or_default();
             let wanted = deployment.spec.replicas.unwrap_or(1);
@@ -155,28 +160,28 @@ impl Release<'_> {
                 (all - updated).max(0)
             );
             // `status.terminatingReplicas` is enabled by default only in Kubernetes 1.35 and later.
-            self.no_pods(&pods_of(deployment)?, |pod| pod.deletion_timestamp.is_some()).await
+            self.ensure_no_pods(&pod_list_params(deployment)?, |pod| pod.deletion_timestamp.is_some()).await
         })
         .await
     }
 
-    async fn no_pods(&self, which: &ListParams, counts: impl Fn(&ObjectMeta) -> bool) -> anyhow::Result<()> {
+    async fn ensure_no_pods(&self, which: &ListParams, counts: impl Fn(&ObjectMeta) -> bool) -> anyhow::Result<()> {
         let pods: Api<Pod> = Api::namespaced(self.client.clone(), self.namespace);
         let left =
-            with_timeout("the controller's pods".to_owned(), pods.list_metadata(which)).await.map_err(unreadable)?;
+            with_timeout("the controller's pods".to_owned(), pods.list_metadata(which)).await.map_err(read_error)?;
         let names: Vec<_> = left.items.iter().filter(|pod| counts(&pod.metadata)).map(ResourceExt::name_any).collect();
         ensure!(names.is_empty(), "controller pods still exist: {}", names.join(", "));
         Ok(())
     }
 }
 
-fn pods_of(deployment: Deployment) -> anyhow::Result<ListParams> {
+fn pod_list_params(deployment: Deployment) -> anyhow::Result<ListParams> {
     let selector =
         Selector::try_from(deployment.spec.selector).context("the controller Deployment has an invalid selector")?;
     Ok(ListParams::default().labels_from(&selector))
 }
 
-fn unless_gone<T>(written: Result<T, ApplyError>) -> Result<(), ApplyError> {
+fn ignore_not_found<T>(written: Result<T, ApplyError>) -> Result<(), ApplyError> {
     match written {
         Ok(_) | Err(ApplyError::Gone { .. }) => Ok(()),
         Err(error) => Err(error),
@@ -185,13 +190,13 @@ fn unless_gone<T>(written: Result<T, ApplyError>) -> Result<(), ApplyError> {
 
 /// Polls until `check` succeeds or [`WAIT_TIMEOUT`] expires. The conditions involve several objects and the wait is
 /// short, so a watch would be no better.
-async fn eventually(what: &str, check: impl AsyncFn() -> anyhow::Result<()>) -> anyhow::Result<()> {
+async fn wait_for(what: &str, check: impl AsyncFn() -> anyhow::Result<()>) -> anyhow::Result<()> {
     let started = Instant::now();
     loop {
         match check().await {
             Ok(()) => return Ok(()),
-            Err(error) if started.elapsed() >= QUIET_WITHIN => {
-                return Err(error.context(format!("timed out after {}s waiting for {what}", QUIET_WITHIN.as_secs())));
+            Err(error) if started.elapsed() >= WAIT_TIMEOUT => {
+                return Err(error.context(format!("timed out after {}s waiting for {what}", WAIT_TIMEOUT.as_secs())));
             }
             Err(error) => tracing::debug!(%error, "waiting for {what}"),
         }

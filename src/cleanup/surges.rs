@@ -10,18 +10,18 @@ use kube::api::{DynamicObject, ListParams, ObjectMeta};
 use kube::{Api, Client, ResourceExt as _};
 
 use super::report::Cleaned;
-use super::{PAGE, Pass, unreadable};
+use super::{PAGE_SIZE, Pass, read_error};
 use crate::advice::with_advice;
-use belay_cluster::apply::{ApplyError, governor_kind, scaled_object, with_timeout, write_surge};
+use belay_cluster::apply::{ApplyError, scaled_object, scaler_resource, with_timeout, write_surge};
 use belay_cluster::clock::Clock;
 use belay_cluster::project;
-use belay_cluster::project::autoscaler::is_of_scaled_object;
+use belay_cluster::project::autoscaler::is_owned_by_scaled_object;
 use belay_cluster::project::object_ref;
 use belay_cluster::rate::TokenBucket;
-use belay_cluster::watch::discovery::{Resources, Served, look_up};
+use belay_cluster::watch::discovery::{Resources, ServedKind, look_up};
 
 /// Kinds that can have a surge. Autoscalers come first, because they would scale a workload back up to their minimum.
-const GOVERNORS: [ScalerKind; 4] =
+const SCALER_KINDS: [ScalerKind; 4] =
     [ScalerKind::HorizontalPodAutoscaler, ScalerKind::ScaledObject, ScalerKind::Deployment, ScalerKind::Rollout];
 
 /// Reverts every surge once. If `rate` is `None`, only lists the objects that have one.
@@ -31,23 +31,23 @@ pub(super) async fn pass(client: &Client, rate: Option<&TokenBucket>) -> anyhow:
         let served = look_up(client, &kind).await.map_err(|error| with_advice(&error));
         resources.set(&kind, served.with_context(|| format!("cannot look up {kind}"))?);
     }
-    let mut pass = Pass { is_whole: true, ..Pass::default() };
-    for scaler_kind in GOVERNORS {
-        if let Some(kind) = governor_kind(scaler_kind, &resources) {
-            pass.add(of_kind(client, scaler_kind, &kind, rate).await?);
+    let mut pass = Pass { is_complete: true, ..Pass::default() };
+    for scaler_kind in SCALER_KINDS {
+        if let Some(kind) = scaler_resource(scaler_kind, &resources) {
+            pass.add(pass_for_kind(client, scaler_kind, &kind, rate).await?);
         }
     }
     Ok(pass)
 }
 
-async fn of_kind(
+async fn pass_for_kind(
     client: &Client,
     scaler_kind: ScalerKind,
-    kind: &Served,
+    kind: &ServedKind,
     rate: Option<&TokenBucket>,
 ) -> anyhow::Result<Pass> {
     let all = kind.all(client);
-    let mut page = ListParams::default().limit(PAGE);
+    let mut page = ListParams::default().limit(PAGE_SIZE);
     let mut pass = Pass::default();
     loop {
         let listed = match with_timeout(format!("the list of {}s", scaler_kind.kind()), all.list_metadata(&page)).await
@@ -58,13 +58,13 @@ async fn of_kind(
             // Custom roles may lack this permission. In that case Belay cannot have surged a Rollout.
             Err(ApplyError::Forbidden { message, .. }) if scaler_kind == ScalerKind::Rollout => {
                 tracing::warn!(%message, "skipping Rollout cleanup: missing permission to list them");
-                return Ok(Pass { is_whole: true, ..pass });
+                return Ok(Pass { is_complete: true, ..pass });
             }
-            Err(error) => return Err(unreadable(error)),
+            Err(error) => return Err(read_error(error)),
         };
         for object in listed.items.iter().filter(|object| has_surge(scaler_kind, &object.metadata)) {
             let namespace = object.namespace().unwrap_or_default();
-            let cleaned = Cleaned::of(scaler_kind.kind(), &object_ref(&object.metadata), [SURGE_ANNOTATION]);
+            let cleaned = Cleaned::new(scaler_kind.kind(), &object_ref(&object.metadata), [SURGE_ANNOTATION]);
             pass.found += 1;
             let Some(rate) = rate else {
                 pass.objects.push(cleaned);
@@ -84,7 +84,7 @@ async fn of_kind(
         }
         match listed.metadata.continue_.filter(|token| !token.is_empty()) {
             Some(token) => page = page.continue_token(&token),
-            None => return Ok(Pass { is_whole: true, ..pass }),
+            None => return Ok(Pass { is_complete: true, ..pass }),
         }
     }
 }
@@ -109,7 +109,7 @@ async fn undo_surge(
     let record = if scaler_kind.is_autoscaler() {
         // KEDA copies the ScaledObject's record to the autoscaler that it creates, and sets that autoscaler's minimum.
         surge::parse(object.annotations().get(SURGE_ANNOTATION).map(String::as_str))
-            .filter(|_| !is_of_scaled_object(&object.metadata))
+            .filter(|_| !is_owned_by_scaled_object(&object.metadata))
     } else {
         let (own, of_autoscaler) = project::surges(&object.metadata, Clock::wall());
         of_autoscaler.or(own)
@@ -121,7 +121,7 @@ async fn undo_surge(
 /// Returns the replica count from before the surge. If another client has changed the count since, returns `number`.
 fn restored_replicas(number: Option<i32>, record: Option<&SurgeRecord>) -> Option<i32> {
     match record {
-        Some(record) if number == record.number() => record.original,
+        Some(record) if number == record.field_value() => record.original,
         _ => number,
     }
 }

@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::*;
-use belay_cluster::testing::{ApiServer, Asked, Reply};
+use belay_cluster::testing::{ApiServer, RecordedRequest, Reply};
 
 const RECORD: &str = r#"{"karpenter.sh/do-not-disrupt":"true","label:belay.dev/busy":"true"}"#;
 
@@ -27,12 +27,12 @@ fn list(items: &[Value], next: &str) -> Reply {
 }
 
 /// Serves two pages of pods: one annotated pod on each, and a plain pod on the first. `bent` can override any response.
-async fn cluster(bent: impl Fn(&Asked) -> Option<Reply> + Send + Sync + 'static) -> ApiServer {
+async fn cluster(bent: impl Fn(&RecordedRequest) -> Option<Reply> + Send + Sync + 'static) -> ApiServer {
     ApiServer::start(move |asked| {
         if let Some(reply) = bent(asked) {
             return reply;
         }
-        match (asked.what.as_str(), asked.query.get("continue").map(String::as_str)) {
+        match (asked.method_and_path.as_str(), asked.query.get("continue").map(String::as_str)) {
             ("GET /api/v1/pods", None) => list(&[pod("a", true), pod("b", false)], "more"),
             ("GET /api/v1/pods", Some("more")) => list(&[pod("c", true)], ""),
             (what, _) if what.starts_with("PATCH /api/v1/namespaces/ci/pods/") => Reply::Json(pod("w", false)),
@@ -42,9 +42,9 @@ async fn cluster(bent: impl Fn(&Asked) -> Option<Reply> + Send + Sync + 'static)
     .await
 }
 
-fn patches(api: &ApiServer) -> Vec<Asked> {
-    let mut asked = api.asked();
-    asked.retain(|asked| asked.what.starts_with("PATCH"));
+fn patches(api: &ApiServer) -> Vec<RecordedRequest> {
+    let mut asked = api.take_requests();
+    asked.retain(|asked| asked.method_and_path.starts_with("PATCH"));
     asked
 }
 
@@ -53,12 +53,12 @@ fn rate() -> TokenBucket {
 }
 
 #[tokio::test]
-async fn a_pass_takes_ours_off_each_pod_of_every_page_and_nothing_else() {
+async fn pass_removes_only_belay_keys_on_every_page() {
     let api = cluster(|_| None).await;
     let done = pass(&api.client, Some(&rate()), Keep::default()).await.unwrap();
-    assert_eq!((done.found, done.objects.len(), done.refused.len(), done.is_whole), (2, 2, 0, true));
+    assert_eq!((done.found, done.objects.len(), done.refused.len(), done.is_complete), (2, 2, 0, true));
     let patches = patches(&api);
-    let names: Vec<_> = patches.iter().map(|asked| asked.what.rsplit('/').next().unwrap()).collect();
+    let names: Vec<_> = patches.iter().map(|asked| asked.method_and_path.rsplit('/').next().unwrap()).collect();
     assert_eq!(names, ["a", "c"]);
     let expected = json!({"metadata": {
         "uid": "uid of a", "resourceVersion": "7", "labels": {"belay.dev/busy": null},
@@ -67,11 +67,11 @@ async fn a_pass_takes_ours_off_each_pod_of_every_page_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn without_a_rate_a_pass_only_notes_what_it_finds() {
+async fn dry_run_pass_only_lists_pods() {
     let api = cluster(|_| None).await;
     let done = pass(&api.client, None, Keep::default()).await.unwrap();
     assert_eq!(done.found, 2);
-    let report = serde_json::to_value(Report::of(true, done.objects)).unwrap();
+    let report = serde_json::to_value(Report::new(true, done.objects)).unwrap();
     let keys = ["belay.dev/managed", "karpenter.sh/do-not-disrupt", "belay.dev/busy"];
     let object = |name: &str| json!({"kind": "Pod", "namespace": "ci", "name": name, "keys": keys});
     assert_eq!(report, json!({"dryRun": true, "pods": 2, "surges": 0, "objects": [object("a"), object("c")]}));
@@ -79,7 +79,7 @@ async fn without_a_rate_a_pass_only_notes_what_it_finds() {
 }
 
 #[tokio::test]
-async fn one_pod_that_cannot_be_written_keeps_no_other_from_being_cleaned() {
+async fn failed_pod_patch_does_not_stop_pass() {
     let table = [
         ("conflict", 409, 0),
         ("not found", 404, 0),
@@ -88,7 +88,9 @@ async fn one_pod_that_cannot_be_written_keeps_no_other_from_being_cleaned() {
         ("rejected by admission", 400, 1),
     ];
     for (name, code, refused) in table {
-        let api = cluster(move |asked| asked.what.ends_with("/pods/a").then_some(Reply::Status(code, "words"))).await;
+        let api =
+            cluster(move |asked| asked.method_and_path.ends_with("/pods/a").then_some(Reply::Status(code, "words")))
+                .await;
         let done = pass(&api.client, Some(&rate()), Keep::default()).await.unwrap();
         assert_eq!((done.found, done.objects.len(), done.refused.len()), (2, 1, refused), "{name}");
         assert!(done.refused.iter().all(|refusal| refusal.contains("Pod ci/a") && refusal.contains("words")), "{name}");
@@ -96,18 +98,20 @@ async fn one_pod_that_cannot_be_written_keeps_no_other_from_being_cleaned() {
 }
 
 #[tokio::test]
-async fn a_list_that_grew_too_old_ends_a_pass_and_not_the_whole() {
+async fn expired_continue_token_ends_only_the_pass() {
     // With many pods to patch, the second page is requested minutes after the first.
-    let is_second = |asked: &Asked| asked.query.contains_key("continue");
+    let is_second = |asked: &RecordedRequest| asked.query.contains_key("continue");
     let api = cluster(move |asked| {
         is_second(asked).then_some(Reply::Status(410, "The provided continue parameter is too old"))
     })
     .await;
     let done = pass(&api.client, Some(&rate()), Keep::default()).await.unwrap();
-    assert_eq!((done.found, done.objects.len(), done.is_whole), (1, 1, false));
+    assert_eq!((done.found, done.objects.len(), done.is_complete), (1, 1, false));
 
-    let api =
-        cluster(|asked| (asked.what == "GET /api/v1/pods").then_some(Reply::Status(403, "pods is forbidden"))).await;
+    let api = cluster(|asked| {
+        (asked.method_and_path == "GET /api/v1/pods").then_some(Reply::Status(403, "pods is forbidden"))
+    })
+    .await;
     let error = pass(&api.client, Some(&rate()), Keep::default()).await.map(|pass| pass.found).unwrap_err();
     let words = "cannot read the list of pods: pods is forbidden; request this permission";
     assert!(error.to_string().starts_with(words), "{error}");
@@ -116,7 +120,7 @@ async fn a_list_that_grew_too_old_ends_a_pass_and_not_the_whole() {
 /// Serves each request's replies in order, and then repeats the last one.
 async fn scripted(script: Vec<(&'static str, Vec<Reply>)>) -> ApiServer {
     let script: Arc<Mutex<BTreeMap<_, _>>> = Arc::new(Mutex::new(script.into_iter().collect()));
-    ApiServer::start(move |asked| match script.lock().get_mut(asked.what.as_str()) {
+    ApiServer::start(move |asked| match script.lock().get_mut(asked.method_and_path.as_str()) {
         Some(replies) if replies.len() > 1 => replies.remove(0),
         Some(replies) => replies[0].clone(),
         None => Reply::Status(404, "there is no such thing"),
@@ -135,21 +139,21 @@ fn controller(status: &Value) -> Reply {
         "status": status}))
 }
 
-fn release(api: &ApiServer) -> Release<'_> {
+fn installation(api: &ApiServer) -> Installation<'_> {
     let (client, namespace) = (&api.client, "belay-system");
-    Release { client, namespace, controller: "belay-controller", validating: "belay", mutating: "belay" }
+    Installation { client, namespace, controller: "belay-controller", validating: "belay", mutating: "belay" }
 }
 
 const VALIDATING: &str = "DELETE /apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations/belay";
 const CONFIGURATION: &str = "GET /apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/belay";
 const MUTATING: &str = "DELETE /apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/belay";
 
-fn whats(api: &ApiServer) -> Vec<String> {
-    api.asked().into_iter().map(|asked| asked.what).collect()
+fn request_lines(api: &ApiServer) -> Vec<String> {
+    api.take_requests().into_iter().map(|asked| asked.method_and_path).collect()
 }
 
 #[tokio::test]
-async fn after_a_rehearsal_holds_are_stopped_and_then_the_controller_whose_pods_are_awaited() {
+async fn stop_dry_runs_then_deletes_webhooks_then_scales_down() {
     let scale = Reply::Json(json!({"apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": {"name": "x"},
         "spec": {"replicas": 0}, "status": {"replicas": 0}}));
     let left = list(&[pod("belay-controller-1", false)], "");
@@ -159,45 +163,45 @@ async fn after_a_rehearsal_holds_are_stopped_and_then_the_controller_whose_pods_
         (PODS, vec![left, list(&[], "")]),
     ])
     .await;
-    release(&api).stop().await.unwrap();
-    let asked = api.asked();
-    let whats: Vec<_> = asked.iter().map(|asked| asked.what.as_str()).collect();
+    installation(&api).stop().await.unwrap();
+    let asked = api.take_requests();
+    let whats: Vec<_> = asked.iter().map(|asked| asked.method_and_path.as_str()).collect();
     assert_eq!(whats, [CONTROLLER, VALIDATING, MUTATING, SCALE, VALIDATING, MUTATING, SCALE, PODS, PODS]);
-    let is_dry = |asked: &Asked| asked.query.contains_key("dryRun") || asked.body.get("dryRun").is_some();
+    let is_dry = |asked: &RecordedRequest| asked.query.contains_key("dryRun") || asked.body.get("dryRun").is_some();
     assert_eq!(asked[1..7].iter().map(is_dry).collect::<Vec<_>>(), [true, true, true, false, false, false]);
     assert_eq!(asked[6].body, json!({"spec": {"replicas": 0}}));
     assert_eq!(asked[7].query["labelSelector"], "app=controller");
 }
 
 #[tokio::test]
-async fn a_refusal_ends_it_in_the_rehearsal_but_for_a_right_that_roles_of_before_lack() {
+async fn rejected_dry_run_aborts_unless_permission_is_optional() {
     let api =
         scripted(vec![(PODS, vec![list(&[], "")]), (SCALE, vec![Reply::Status(403, "a policy denies it")])]).await;
-    let error = format!("{:#}", release(&api).stop().await.unwrap_err());
+    let error = format!("{:#}", installation(&api).stop().await.unwrap_err());
     assert!(error.contains("nothing was changed") && error.contains("a policy denies it"), "{error}");
-    assert_eq!(whats(&api), [CONTROLLER, CONFIGURATION, PODS, VALIDATING, MUTATING, SCALE]);
+    assert_eq!(request_lines(&api), [CONTROLLER, CONFIGURATION, PODS, VALIDATING, MUTATING, SCALE]);
 
     let forbidden = Reply::Status(403, "User x cannot delete resource validatingwebhookconfigurations");
     let api = scripted(vec![(PODS, vec![list(&[], "")]), (VALIDATING, vec![forbidden.clone(), forbidden])]).await;
-    assert!(release(&api).stop().await.unwrap(), "evictions still reach the webhook");
+    assert!(installation(&api).stop().await.unwrap(), "evictions still reach the webhook");
 }
 
 #[tokio::test]
-async fn a_belay_in_another_namespace_or_of_another_name_is_not_stopped_by_half() {
+async fn stop_changes_nothing_if_namespace_or_name_is_wrong() {
     let entry = json!({"name": "a", "admissionReviewVersions": [], "sideEffects": "None",
         "clientConfig": {"service": {"name": "belay-webhook", "namespace": "platform"}}});
     let api = scripted(vec![(CONFIGURATION, vec![Reply::Json(json!({"metadata": {}, "webhooks": [entry]}))])]).await;
-    assert!(release(&api).stop().await.unwrap_err().to_string().contains("runs in the namespace platform"));
-    assert_eq!(whats(&api), [CONTROLLER, CONFIGURATION]);
+    assert!(installation(&api).stop().await.unwrap_err().to_string().contains("runs in the namespace platform"));
+    assert_eq!(request_lines(&api), [CONTROLLER, CONFIGURATION]);
 
     let api = scripted(vec![(PODS, vec![list(&[pod("guard-controller-1", false)], "")])]).await;
-    let error = format!("{:#}", release(&api).stop().await.unwrap_err());
+    let error = format!("{:#}", installation(&api).stop().await.unwrap_err());
     assert!(error.contains("--controller") && error.contains("guard-controller-1"), "{error}");
-    assert_eq!(whats(&api), [CONTROLLER, CONFIGURATION, PODS]);
+    assert_eq!(request_lines(&api), [CONTROLLER, CONFIGURATION, PODS]);
 }
 
 #[tokio::test]
-async fn only_what_helm_or_argo_cd_has_installed_is_uninstalled_by_the_hook() {
+async fn hook_runs_only_for_helm_or_argo_cd_installs() {
     let annotated = |key: &str| {
         let spec = json!({"selector": {}, "template": {}});
         let metadata = json!({"annotations": {key: "belay"}, "managedFields": [{"manager": key}]});
@@ -213,12 +217,12 @@ async fn only_what_helm_or_argo_cd_has_installed_is_uninstalled_by_the_hook() {
         ("nothing", "", None),
     ] {
         let api = scripted(vec![(found, annotated(key))]).await;
-        assert_eq!(release(&api).runs_hooks().await.unwrap(), expected, "{found}: {key}");
+        assert_eq!(installation(&api).runs_hooks().await.unwrap(), expected, "{found}: {key}");
     }
 }
 
 #[tokio::test]
-async fn a_rollout_is_awaited_to_the_end_of_the_last_old_pod_also_where_its_status_does_not_count_that() {
+async fn await_rollout_waits_for_terminating_pods() {
     let rolling = |observed: i64, replicas: i32, updated: i32| {
         controller(&json!({"observedGeneration": observed, "replicas": replicas, "updatedReplicas": updated}))
     };
@@ -227,13 +231,13 @@ async fn a_rollout_is_awaited_to_the_end_of_the_last_old_pod_also_where_its_stat
     old["metadata"]["deletionTimestamp"] = json!("2026-11-30T14:00:00Z");
     let pods = vec![list(&[old, new.clone()], ""), list(&[new], "")];
     let api = scripted(vec![(CONTROLLER, states), (PODS, pods)]).await;
-    release(&api).await_rollout().await.unwrap();
-    assert_eq!(whats(&api), [CONTROLLER, CONTROLLER, CONTROLLER, CONTROLLER, PODS, CONTROLLER, PODS]);
+    installation(&api).await_rollout().await.unwrap();
+    assert_eq!(request_lines(&api), [CONTROLLER, CONTROLLER, CONTROLLER, CONTROLLER, PODS, CONTROLLER, PODS]);
 
     // With all capabilities disabled there is no Deployment, but its pods may still be terminating.
     let api = scripted(vec![(PODS, vec![list(&[pod("belay-controller-1", false)], ""), list(&[], "")])]).await;
-    release(&api).await_rollout().await.unwrap();
-    assert_eq!(whats(&api), [CONTROLLER, PODS, CONTROLLER, PODS]);
+    installation(&api).await_rollout().await.unwrap();
+    assert_eq!(request_lines(&api), [CONTROLLER, PODS, CONTROLLER, PODS]);
 }
 
 fn meta(value: serde_json::Value) -> ObjectMeta {
@@ -241,7 +245,7 @@ fn meta(value: serde_json::Value) -> ObjectMeta {
 }
 
 #[test]
-fn exactly_what_belay_wrote_is_taken_away() {
+fn only_values_set_by_belay_are_removed() {
     let pod = meta(json!({
         "labels": {"belay.dev/busy": "true", "app": "x"},
         "annotations": {
@@ -254,7 +258,7 @@ fn exactly_what_belay_wrote_is_taken_away() {
                 "theirs":"1","given-up":null,"gone":"1"}"#,
         },
     }));
-    let changes = undo(&pod, Keep::default()).expect("the pod has keys set by Belay");
+    let changes = cleanup_changes(&pod, Keep::default()).expect("the pod has keys set by Belay");
     let names: Vec<_> = changes.keys().map(ToString::to_string).collect();
     let expected = ["belay.dev/managed", "cluster-autoscaler.kubernetes.io/safe-to-evict", "label:belay.dev/busy"];
     assert_eq!(names, expected);
@@ -262,14 +266,14 @@ fn exactly_what_belay_wrote_is_taken_away() {
 }
 
 #[test]
-fn a_pod_without_a_record_is_left_alone() {
-    assert_eq!(undo(&meta(json!({})), Keep::default()), None);
+fn pod_without_record_is_not_modified() {
+    assert_eq!(cleanup_changes(&meta(json!({})), Keep::default()), None);
     let theirs = json!({"annotations": {"cluster-autoscaler.kubernetes.io/safe-to-evict": "false"}});
-    assert_eq!(undo(&meta(theirs), Keep::default()), None);
+    assert_eq!(cleanup_changes(&meta(theirs), Keep::default()), None);
 }
 
 #[test]
-fn what_a_capability_that_is_on_looks_after_is_left_where_it_is() {
+fn keys_of_enabled_capabilities_are_kept() {
     const COST: &str = "controller.kubernetes.io/pod-deletion-cost";
     const HINT: &str = "karpenter.sh/do-not-disrupt";
     let pod = |cost: &str| {
@@ -296,7 +300,7 @@ fn what_a_capability_that_is_on_looks_after_is_left_where_it_is() {
     ];
     for (keep, of_ranked, of_victim) in table {
         for (cost, expected) in [("-7", of_ranked), ("-1048576", of_victim)] {
-            let changes = undo(&pod(cost), keep).unwrap_or_default();
+            let changes = cleanup_changes(&pod(cost), keep).unwrap_or_default();
             let (record, taken): (Vec<_>, Vec<_>) =
                 changes.iter().partition(|(key, _)| key.name() == MANAGED_ANNOTATION);
             let names: Vec<_> = taken.iter().map(|(key, _)| key.name()).collect();

@@ -84,7 +84,7 @@ pub(super) fn run(args: &CheckConfigArgs) -> anyhow::Result<()> {
     let refused = refused.map(|Mistake { key, problem }| ConfigError::Value { path: args.file.clone(), key, problem });
     let error = config.err().or(refused);
     let problems = mistakes.iter().map(|mistake| Problem { key: Some(mistake.key), message: mistake.problem.clone() });
-    let report = Report { mistakes: problems.collect(), unread, ..Report::of(&args.file, error.as_ref()) };
+    let report = Report { mistakes: problems.collect(), unread, ..Report::new(&args.file, error.as_ref()) };
     // In text mode, an invalid file is reported only on standard error.
     if report.good || args.output.is_json() {
         args.output.print(&report)?;
@@ -127,7 +127,7 @@ fn schemas_for(config: &Config, args: &CheckConfigArgs) -> (Schemas, Vec<String>
 }
 
 impl Report {
-    fn of(file: &Path, error: Option<&ConfigError>) -> Self {
+    fn new(file: &Path, error: Option<&ConfigError>) -> Self {
         let problem = error.map(|error| match error {
             ConfigError::Read { source, .. } => Problem { key: None, message: format!("cannot be read: {source}") },
             ConfigError::Parse { message, .. } => Problem { key: None, message: message.clone() },

@@ -5,7 +5,7 @@ use clap::Args;
 use super::LogArgs;
 use super::connect::{BelayNamespace, ConnectArgs};
 use super::output::OutputArgs;
-use crate::cleanup::{self, Keep, Options, Release};
+use crate::cleanup::{self, Installation, Keep, Options};
 
 pub(super) const HELP: &str = "Examples:
   belay cleanup --dry-run
@@ -78,7 +78,7 @@ struct KeepArgs {
 
 pub(super) async fn run(args: CleanupArgs) -> anyhow::Result<()> {
     let client = args.connect.connect().await?;
-    let release = Release {
+    let release = Installation {
         client: &client,
         namespace: &args.belay.belay_namespace,
         controller: &args.controller,

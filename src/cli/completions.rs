@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use clap_complete::engine::complete;
 use clap_complete::{Shell, generate};
 
-use super::called::InvokedAs;
+use super::invocation::InvokedAs;
 use super::output::write_out;
 
 /// The completion directive that stops kubectl from offering file names
@@ -26,7 +26,7 @@ Exit codes:
 
 pub(super) fn run(shell: Shell, called: InvokedAs) -> anyhow::Result<()> {
     let mut script = Vec::new();
-    generate(shell, &mut called.command(), called.file(), &mut script);
+    generate(shell, &mut called.command(), called.executable(), &mut script);
     write_out(&script)
 }
 

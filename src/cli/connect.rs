@@ -39,19 +39,19 @@ pub(super) struct ConnectArgs {
 #[derive(Args, Clone, Debug)]
 pub(super) struct BelayNamespace {
     /// Namespace that Belay is installed in.
-    #[arg(long, value_name = "NAMESPACE", env = "POD_NAMESPACE", default_value = USUAL_NAMESPACE)]
+    #[arg(long, value_name = "NAMESPACE", env = "POD_NAMESPACE", default_value = DEFAULT_NAMESPACE)]
     #[arg(help_heading = HEADING)]
     pub(super) belay_namespace: String,
 }
 
-const USUAL_NAMESPACE: &str = "belay-system";
+const DEFAULT_NAMESPACE: &str = "belay-system";
 
 impl BelayNamespace {
     /// Returns Belay's namespace. If the flag has its default value and the caller can list webhook configurations,
     /// returns the namespace of the cluster's only Belay installation.
-    pub(super) async fn found(&self, client: &Client) -> String {
-        if self.belay_namespace == USUAL_NAMESPACE
-            && let Ok([(namespace, _)]) = belay_cluster::live::probe::find(client).await.as_deref()
+    pub(super) async fn resolve(&self, client: &Client) -> String {
+        if self.belay_namespace == DEFAULT_NAMESPACE
+            && let Ok([(namespace, _)]) = belay_cluster::live::probe::find_installations(client).await.as_deref()
         {
             return namespace.clone();
         }
@@ -62,7 +62,7 @@ impl BelayNamespace {
 impl ConnectArgs {
     /// Creates a client. As in kubectl, its default namespace is the context's.
     pub(super) async fn connect(&self) -> anyhow::Result<Client> {
-        Ok(client::of(self.config().await?)?)
+        Ok(client::from_config(self.config().await?)?)
     }
 
     /// Returns the context's namespace, or `default` if there is no context. Reading files does not need a context.
@@ -79,7 +79,7 @@ impl ConnectArgs {
                 ),
                 error @ ClientError::Build(_) => error.into(),
             })?,
-            (file, context) => named(file.as_deref(), context.as_deref()).await?,
+            (file, context) => load_kubeconfig(file.as_deref(), context.as_deref()).await?,
         };
         if let Some(user) = &self.user {
             config.auth_info.impersonate = Some(user.clone());
@@ -96,7 +96,7 @@ impl ConnectArgs {
 }
 
 /// Loads the kubeconfig file and context that the flags specify.
-async fn named(file: Option<&Path>, context: Option<&str>) -> anyhow::Result<Config> {
+async fn load_kubeconfig(file: Option<&Path>, context: Option<&str>) -> anyhow::Result<Config> {
     let (kubeconfig, of) = match file {
         Some(file) => (Kubeconfig::read_from(file), format!("the kubeconfig {}", file.display())),
         None => (Kubeconfig::read(), "the kubeconfig ($KUBECONFIG, or ~/.kube/config)".to_owned()),

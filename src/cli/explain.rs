@@ -65,9 +65,9 @@ pub(super) struct ExplainArgs {
 }
 
 pub(super) async fn run(args: ExplainArgs) -> anyhow::Result<()> {
-    let object = args.subject.named(args.name.as_deref(), args.namespace.as_deref())?;
+    let object = args.subject.resolve(args.name.as_deref(), args.namespace.as_deref())?;
     let client = args.connect.connect().await?;
-    let belay_namespace = args.belay.found(&client).await;
+    let belay_namespace = args.belay.resolve(&client).await;
     let explainer = Explainer::new(&client, args.config.as_deref(), &belay_namespace).await?;
     let namespace = object.namespace.unwrap_or_else(|| client.default_namespace());
     let name = object.name;

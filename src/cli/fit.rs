@@ -67,7 +67,7 @@ pub(super) async fn run(args: FitArgs) -> anyhow::Result<()> {
 impl FitArgs {
     async fn answer(&self) -> anyhow::Result<FitReport> {
         // The shell expands `-f *.yaml` to `-f a.yaml b.yaml`.
-        let is_manifest = |word: &&String| !self.manifests.is_empty() && Source::is_file_of_objects(Path::new(word));
+        let is_manifest = |word: &&String| !self.manifests.is_empty() && Source::is_supported_file(Path::new(word));
         let (files, pods): (Vec<&String>, Vec<&String>) = self.pods.iter().partition(is_manifest);
         let files = self.manifests.iter().cloned().chain(files.into_iter().map(PathBuf::from));
         let sources: Vec<Source> = files.map(Source::from).collect();
@@ -89,10 +89,10 @@ impl FitArgs {
             Object::Pod(pod) if is_about_namespace && pod.metadata.namespace == namespace && is_pending(pod) => {
                 named.push((namespace.clone(), pod.metadata.name.clone()));
             }
-            other => objects.meet(other),
+            other => objects.merge_existing(other),
         };
         let mut input = self.input.read(&self.connect, &self.belay, &mut see).await?;
-        objects.into_each().for_each(|object| input.builder.take_new(object));
+        objects.into_objects().for_each(|object| input.builder.add_new_object(object));
         if is_about_namespace && named.is_empty() {
             write_err(format!("no pending pods in namespace {namespace:?}; omit -n to check all namespaces"));
         }

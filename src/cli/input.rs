@@ -51,7 +51,8 @@ pub(super) struct InputArgs {
 }
 
 fn gate(text: &str) -> Result<(String, bool), String> {
-    let (name, value) = text.split_once('=').ok_or_else(|| format!("expected NAME=BOOL, such as {SPOT_TO_SPOT}=true"))?;
+    let (name, value) =
+        text.split_once('=').ok_or_else(|| format!("expected NAME=BOOL, such as {SPOT_TO_SPOT}=true"))?;
     let is_on = value.trim().to_lowercase().parse().map_err(|_| format!("expected true or false, got {value:?}"))?;
     Ok((name.trim().to_owned(), is_on))
 }
@@ -65,10 +66,10 @@ impl InputArgs {
         see: &mut dyn FnMut(&Object),
     ) -> anyhow::Result<Input> {
         let types = self.instance_types.as_deref().map(instance_types::load).transpose()?;
-        if let Some(warning) = self.idle_gates() {
+        if let Some(warning) = self.ignored_gates_warning() {
             write_err(warning);
         }
-        let mut input = Input::of(self.source.read(connect, belay).await?, see)?;
+        let mut input = Input::from_cluster(self.source.read(connect, belay).await?, see)?;
         input.builder.instance_types(types.unwrap_or_default().into_iter().map(Into::into).collect());
         input.now = self.at.unwrap_or(input.now);
         input.options = Options {
@@ -77,12 +78,12 @@ impl InputArgs {
             feature_gates: self.feature_gates.clone(),
             ..input.options
         };
-        input.options = self.over(input.options);
+        input.options = self.override_options(input.options);
         Ok(input)
     }
 
     /// Overrides the Karpenter settings in `options` with the flags.
-    pub(super) fn over(&self, options: Options) -> Options {
+    pub(super) fn override_options(&self, options: Options) -> Options {
         let gate = self.feature_gates.iter().rfind(|(name, _)| name == SPOT_TO_SPOT);
         Options {
             preferences: self.preferences.map_or(options.preferences, Into::into),
@@ -93,7 +94,7 @@ impl InputArgs {
 
     /// Returns a warning for gates that have no effect. It is not an error, so that users can paste a full list of
     /// gates.
-    fn idle_gates(&self) -> Option<String> {
+    fn ignored_gates_warning(&self) -> Option<String> {
         let names = self.feature_gates.iter().map(|(name, _)| &**name);
         let idle: Vec<&str> = names.filter(|name| *name != SPOT_TO_SPOT && !Features::GATES.contains(name)).collect();
         (!idle.is_empty()).then(|| {

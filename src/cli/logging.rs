@@ -39,7 +39,7 @@ pub(super) fn start(args: &LogArgs) -> anyhow::Result<()> {
 }
 
 fn filter(ours: Option<&str>, of_all: Option<&str>) -> anyhow::Result<EnvFilter> {
-    let (name, text) = chosen(ours, of_all);
+    let (name, text) = select_filter(ours, of_all);
     let wrong = || format!("{name}: {text:?} is not a log filter; use a value such as info or info,belay=debug");
     let spelled = |word: &str| match word.rsplit('=').next() {
         Some(level) if level.eq_ignore_ascii_case("warning") => word[..word.len() - "ing".len()].to_owned(),
@@ -88,18 +88,18 @@ fn aliases(word: &str) -> impl Iterator<Item = (usize, String)> {
 }
 
 /// The first word of the name of each crate that logs. The chart validates `logLevel` against the same list.
-const LOGGING: [&str; 9] = ["belay", "webhook", "kube", "hyper", "h2", "rustls", "tokio", "tower", "axum"];
+const LOGGING_CRATES: [&str; 9] = ["belay", "webhook", "kube", "hyper", "h2", "rustls", "tokio", "tower", "axum"];
 
 /// Rejects a bare word that is neither a level nor a known crate. `EnvFilter` would treat it as a module and disable
 /// all other modules, so `verbose` would hide errors.
 fn is_valid_directive(word: &str) -> bool {
     word.contains(['=', '[', ']', ':'])
         || word.parse::<LevelFilter>().is_ok()
-        || word.split('_').next().is_some_and(|first| LOGGING.contains(&first))
+        || word.split('_').next().is_some_and(|first| LOGGING_CRATES.contains(&first))
 }
 
 /// Returns the variable name and the value of the filter to use: `BELAY_LOG`, then `RUST_LOG`, then `info`.
-fn chosen<'a>(ours: Option<&'a str>, of_all: Option<&'a str>) -> (&'static str, &'a str) {
+fn select_filter<'a>(ours: Option<&'a str>, of_all: Option<&'a str>) -> (&'static str, &'a str) {
     let filled = |text: &&str| !text.is_empty();
     match (ours.filter(filled), of_all.filter(filled)) {
         (Some(ours), _) => ("BELAY_LOG", ours),

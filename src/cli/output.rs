@@ -8,10 +8,10 @@ use clap::{Args, ColorChoice, ValueEnum};
 use serde::Serialize;
 use terminal_size::{Width, terminal_size_of};
 
-use belay_report::page::{HumanReadable, Page, plain};
+use belay_report::page::{HumanReadable, Page, escape_invisible};
 
 /// Minimum output width. In fewer columns, tables would be unreadable.
-const NARROWEST: usize = 40;
+const MIN_WIDTH: usize = 40;
 
 /// The `--help` heading for these flags.
 const HEADING: &str = "Output";
@@ -67,13 +67,13 @@ impl OutputArgs {
         let size = is_terminal.then(|| terminal_size_of(out)).flatten();
         Page::new(
             is_terminal.then(|| width(size.map(|(Width(columns), _)| columns))),
-            is_coloured(self.color, is_terminal, no_color.as_deref(), term.as_deref()),
+            use_color(self.color, is_terminal, no_color.as_deref(), term.as_deref()),
         )
     }
 }
 
 /// Returns whether to use color. `NO_COLOR` applies only if it is set and not empty (no-color.org).
-fn is_coloured(choice: ColorChoice, is_terminal: bool, no_color: Option<&OsStr>, term: Option<&OsStr>) -> bool {
+fn use_color(choice: ColorChoice, is_terminal: bool, no_color: Option<&OsStr>, term: Option<&OsStr>) -> bool {
     match choice {
         ColorChoice::Always => true,
         ColorChoice::Never => false,
@@ -87,7 +87,7 @@ fn is_coloured(choice: ColorChoice, is_terminal: bool, no_color: Option<&OsStr>,
 fn width(columns: Option<u16>) -> usize {
     match columns {
         None | Some(0) => 80,
-        Some(columns) => usize::from(columns).max(NARROWEST),
+        Some(columns) => usize::from(columns).max(MIN_WIDTH),
     }
 }
 
@@ -103,7 +103,7 @@ pub(super) fn write_out(text: &[u8]) -> anyhow::Result<()> {
 /// Writes a line to standard error. Unlike `eprintln!`, it does not panic on a closed pipe, as with `2>&1 | head`.
 pub(super) fn write_err(line: impl std::fmt::Display) {
     // The line can include names from files and arguments, which may contain control characters.
-    let lines: Vec<String> = line.to_string().split('\n').map(plain).collect();
+    let lines: Vec<String> = line.to_string().split('\n').map(escape_invisible).collect();
     // There is nowhere to report this error.
     let _ = writeln!(std::io::stderr(), "{}", lines.join("\n"));
 }

@@ -16,22 +16,19 @@ use serde::Serialize;
 
 use super::output::{OutputArgs, write_out};
 use crate::input::Input;
-use args::Form;
 pub(super) use args::PlanArgs;
+use args::PlanFormat;
 use belay_api::ConsolidationPlanStatus;
-use belay_api::execution::{Execution, Refused};
+use belay_api::execution::{Execution, RefusedNodePool};
 use belay_snapshot::karpenter_metrics;
 
 /// Additional inputs of a plan, and the message to show if each could not be read.
-const BESIDES: [(&str, &str); 2] = [
+const OPTIONAL_INPUTS: [(&str, &str); 2] = [
     (
         karpenter_metrics::KIND,
         "Karpenter's prices and failure counts are unknown; provide them with --karpenter-metrics",
     ),
-    (
-        "ConfigMap",
-        "Belay's configuration, including its zoneBudgets, is unknown; provide it with --config",
-    ),
+    ("ConfigMap", "Belay's configuration, including its zoneBudgets, is unknown; provide it with --config"),
 ];
 
 pub(super) const HELP: &str = "Examples:
@@ -64,7 +61,7 @@ struct Status<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     execution: Option<Execution>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    refused: Vec<Refused>,
+    refused: Vec<RefusedNodePool>,
 }
 
 impl HumanReadable for Report<'_> {
@@ -80,9 +77,9 @@ pub(super) async fn run(args: PlanArgs) -> anyhow::Result<()> {
     let Input { builder, now, options, about } = args.input.read(&args.connect, &args.belay, &mut |_| {}).await?;
     let consolidation = match configured {
         Some(configured) => configured,
-        None => configuration::found(&about.configurations, &args.belay.belay_namespace)?.unwrap_or_default(),
+        None => configuration::from_input(&about.configurations, &args.belay.belay_namespace)?.unwrap_or_default(),
     };
-    let cluster = builder.finish(now, args.input.over(consolidation.rules(options)));
+    let cluster = builder.finish(now, args.input.override_options(consolidation.simulation_options(options)));
     let options = args.search.options(&consolidation);
     let pools = cluster.pool_names();
     if let Some(unknown) = options.node_pools.iter().find(|name| !pools.contains(&name.as_str())) {
@@ -91,8 +88,8 @@ pub(super) async fn run(args: PlanArgs) -> anyhow::Result<()> {
     let deadline = args.search.deadline(&consolidation);
     let begun = Instant::now();
     let mut plan = plan(&cluster, &options, &mut || begun.elapsed() < deadline);
-    about.add_unread_reasons(&BESIDES, &mut plan.unread);
-    plan.diagnosis.extend(time_was_up(&plan, deadline));
+    about.add_unread_reasons(&OPTIONAL_INPUTS, &mut plan.unread);
+    plan.diagnosis.extend(deadline_hint(&plan, deadline));
     let output = |is_json| OutputArgs::new(is_json, args.color);
     let ConsolidationPlanStatus { execution, refused, .. } = if args.input.source.is_live() {
         execution::read(args.connect.connect().await?).await
@@ -102,14 +99,14 @@ pub(super) async fn run(args: PlanArgs) -> anyhow::Result<()> {
     let status = Status { plan: &plan, execution, refused };
     let report = Report { api_version: "belay.dev/v1alpha1", kind: "ConsolidationPlan", status };
     match args.output {
-        Form::Text => output(false).print(&report),
-        Form::Json => output(true).print(&report),
-        Form::Html => write_out(html::page(&plan, &cluster.picture())?.as_bytes()),
+        PlanFormat::Text => output(false).print(&report),
+        PlanFormat::Json => output(true).print(&report),
+        PlanFormat::Html => write_out(html::page(&plan, &cluster.picture())?.as_bytes()),
     }
 }
 
 /// Returns a hint with the average simulation time if the search reached its deadline.
-fn time_was_up(plan: &Plan, deadline: Duration) -> Option<String> {
+fn deadline_hint(plan: &Plan, deadline: Duration) -> Option<String> {
     let sets: usize = plan.lanes.iter().map(|lane| lane.sets).sum();
     let each = deadline.checked_div(u32::try_from(sets).ok()?)?;
     let is_cut = plan.lanes.iter().any(|lane| !lane.searched_to_end);

@@ -18,7 +18,7 @@ use super::connect::ConnectArgs;
 use super::output::OutputArgs;
 use super::{FAILED, LogArgs};
 use crate::advice::with_advice;
-use belay_cluster::live::probe::{Found, Prober, find};
+use belay_cluster::live::probe::{ProbeOutcome, Prober, find_installations};
 use belay_report::page::{HumanReadable, Page, Tone};
 
 /// Exit code if the API server does not reach the webhook. It differs from 1 (the probe could not run) and from 2, so
@@ -77,16 +77,16 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    fn of(found: Vec<Found>) -> Option<Self> {
+    fn from_attempts(found: Vec<ProbeOutcome>) -> Option<Self> {
         let (mut attempts, mut replicas) = (BTreeMap::new(), BTreeMap::new());
-        for Found { verdict, .. } in &found {
+        for ProbeOutcome { verdict, .. } in &found {
             *attempts.entry(verdict.result()).or_default() += 1;
             if let Verdict::Reached { replica } = verdict {
                 *replicas.entry(replica.clone()).or_default() += 1;
             }
         }
         // Report the first attempt with the worst result.
-        let Found { verdict, unread } = found.into_iter().min_by_key(|found| severity_order(&found.verdict))?;
+        let ProbeOutcome { verdict, unread } = found.into_iter().min_by_key(|found| severity_order(&found.verdict))?;
         let reason = if let Verdict::NotReached(miss) = &verdict { Some(miss.reason()) } else { None };
         Some(Self {
             result: verdict.result(),
@@ -146,7 +146,7 @@ impl HumanReadable for Report {
 
 pub(super) async fn run(args: ProbeArgs) -> anyhow::Result<ExitCode> {
     let client = args.connect.connect().await?;
-    let found = match place(&client, &args).await? {
+    let found = match find_installation(&client, &args).await? {
         Some((namespace, configuration)) => {
             let prober = Prober::new(client, namespace, configuration);
             let mut found = Vec::new();
@@ -157,18 +157,20 @@ pub(super) async fn run(args: ProbeArgs) -> anyhow::Result<ExitCode> {
         }
         None => vec![Verdict::NotReached(NotReachedReason::NoConfiguration).into()],
     };
-    let report = Report::of(found).context("no probe was sent")?;
+    let report = Report::from_attempts(found).context("no probe was sent")?;
     args.output.print(&report)?;
     Ok(report.exit_code().into())
 }
 
 /// Returns the namespace and the ValidatingWebhookConfiguration of the installation to probe, or `None` if none exists.
-async fn place(client: &Client, args: &ProbeArgs) -> anyhow::Result<Option<(String, String)>> {
+async fn find_installation(client: &Client, args: &ProbeArgs) -> anyhow::Result<Option<(String, String)>> {
     if let (Some(namespace), Some(configuration)) = (&args.namespace, &args.configuration) {
         return Ok(Some((namespace.clone(), configuration.clone())));
     }
-    let mut found =
-        find(client).await.map_err(|error| with_advice(&error)).context("cannot find Belay's webhook configuration")?;
+    let mut found = find_installations(client)
+        .await
+        .map_err(|error| with_advice(&error))
+        .context("cannot find Belay's webhook configuration")?;
     found.retain(|(namespace, _)| args.namespace.as_ref().is_none_or(|wanted| wanted == namespace));
     if found.len() > 1 {
         let namespaces: Vec<_> = found.iter().map(|(namespace, name)| format!("{namespace} ({name})")).collect();

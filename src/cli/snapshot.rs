@@ -55,7 +55,7 @@ pub(super) struct SnapshotArgs {
 
 pub(super) async fn run(args: SnapshotArgs) -> anyhow::Result<()> {
     let mut cluster = args.source.read(&args.connect, &args.belay).await?;
-    for unread in cluster.about.header.iter().flat_map(|header| &header.unread) {
+    for unread in cluster.info.header.iter().flat_map(|header| &header.unread) {
         super::output::write_err(format_args!("snapshot omits {}: {}", unread.kind, unread.message));
     }
     if args.anonymise {

@@ -6,7 +6,7 @@ use belay_cluster::live::snapshot::add_karpenter_metrics;
 use clap::{Args, ValueHint};
 
 use super::connect::{BelayNamespace, ConnectArgs};
-use crate::input::live;
+use crate::input::read_live_cluster;
 use belay_snapshot::{Cluster, Source, karpenter_metrics};
 
 #[derive(Debug, Args)]
@@ -29,7 +29,7 @@ impl SourceArgs {
         let metrics = self.karpenter_metrics.as_deref().map(karpenter_metrics::load).transpose()?;
         let mut cluster = if self.is_live() {
             let client = connect.connect().await?;
-            let mut cluster = live(&client, &belay.belay_namespace).await?;
+            let mut cluster = read_live_cluster(&client, &belay.belay_namespace).await?;
             if metrics.is_none() {
                 add_karpenter_metrics(&mut cluster, &client).await;
             }
@@ -38,9 +38,9 @@ impl SourceArgs {
             Cluster::read(&self.from.iter().cloned().map(Source::from).collect::<Vec<_>>())?
         };
         if let Some(metrics) = metrics {
-            cluster.about.set_karpenter_metrics(metrics);
+            cluster.info.set_karpenter_metrics(metrics);
         }
-        cluster.about.warnings().for_each(super::output::write_err);
+        cluster.info.warnings().for_each(super::output::write_err);
         Ok(cluster)
     }
 

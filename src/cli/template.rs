@@ -9,7 +9,7 @@ use super::LogArgs;
 use super::connect::{BelayNamespace, ConnectArgs};
 use super::input::InputArgs;
 use super::output::OutputArgs;
-use crate::input::{Input, WITHOUT_TYPES};
+use crate::input::{Input, MISSING_INSTANCE_TYPES};
 
 pub(super) const HELP: &str = "Examples:
   belay template
@@ -42,6 +42,6 @@ pub(super) struct TemplateArgs {
 pub(super) async fn run(args: TemplateArgs) -> anyhow::Result<()> {
     let Input { builder, now, options, about } = args.input.read(&args.connect, &args.belay, &mut |_| {}).await?;
     let mut report = templates(builder, now, options, &args.names)?;
-    about.add_unread_reasons(&[WITHOUT_TYPES], &mut report.unread);
+    about.add_unread_reasons(&[MISSING_INSTANCE_TYPES], &mut report.unread);
     args.output.print(&report)
 }

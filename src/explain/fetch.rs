@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Context as _, anyhow, bail};
 use belay_decide::busy::{BusyPod, Rule, StateInputs};
 use belay_decide::cost::cluster::{Budget, Cluster};
-use belay_decide::removers::looks_for_controller;
+use belay_decide::removers::controller_lookup_group;
 use belay_decide::view::hold::HoldView;
 use belay_decide::view::{GroupKind, ScalerKind};
 use jiff::Timestamp;
@@ -22,13 +22,13 @@ use crate::advice::with_advice;
 use belay_api::config::Config;
 use belay_api::{EvictionHold, HandoverPolicy};
 use belay_cluster::apply::scaled_object;
-use belay_cluster::cache::index::{AutoscalerSink, Index, IndexSink, SeenNode, WorkloadKey, is_ignored};
+use belay_cluster::cache::index::{AutoscalerSink, Index, IndexSink, ObservedNode, WorkloadKey, is_ignored};
 use belay_cluster::client::describe;
 use belay_cluster::clock::Clock;
-use belay_cluster::fill;
 use belay_cluster::live::pods::{LiveFacts, LiveReader};
+use belay_cluster::populate;
 use belay_cluster::project;
-use belay_cluster::project::cost::{LeftOut, Pool};
+use belay_cluster::project::cost::{CostExclusions, Pool};
 use belay_cluster::settings::Settings;
 use belay_cluster::watch::Sink;
 use belay_cluster::watch::discovery::{Resources, look_up};
@@ -43,7 +43,7 @@ const PART_OF_LABEL: &str = "app.kubernetes.io/part-of=belay";
 const CONFIG_KEY: &str = "config.yaml";
 
 /// Page size of list requests, the same as kubectl's. Paging limits the load on the API server in a large cluster.
-const PAGE: u32 = 500;
+const PAGE_SIZE: u32 = 500;
 
 /// Loads Belay's configuration from `file`, or from the ConfigMap in `namespace`.
 pub(super) async fn config(client: &Client, file: Option<&Path>, namespace: &str) -> anyhow::Result<Config> {
@@ -86,11 +86,11 @@ pub(super) struct FetchedPod {
 
 impl FetchedPod {
     /// Returns the pod's busy rule and its inputs. The owner is treated as missing if it could not be read.
-    pub(super) fn seen(&self) -> Option<(&Rule, StateInputs<'_>)> {
+    pub(super) fn rule_inputs(&self) -> Option<(&Rule, StateInputs<'_>)> {
         let (number, pod, live) = self.governed.as_ref()?;
         let rule = self.index.rules().get(*number)?;
         let seen = match live {
-            Ok(live) => live.seen(rule),
+            Ok(live) => live.state_inputs(rule),
             Err(_) => StateInputs { pod, owner: belay_decide::busy::OwnerLookup::Missing, linked: Vec::new() },
         };
         Some((rule, seen))
@@ -116,11 +116,11 @@ pub(super) async fn workload(
     namespace: &str,
 ) -> FetchedWorkloads {
     let mut reading = Fetcher { client, namespace, unread: Vec::new() };
-    let index = Index::new(Vec::new()).controlled_by(WorkloadKey::of_controller(config, belay_namespace));
-    reading.fill(&index, true).await;
+    let index = Index::new(Vec::new()).with_controller(WorkloadKey::for_controller(config, belay_namespace));
+    reading.load_index(&index, true).await;
     let hidden_by = reading.unread.first().cloned();
     let settings = reading.settings(config, belay_namespace).await;
-    reading.fill_controller(&index, WorkloadKey::of_controller(config, belay_namespace)).await;
+    reading.load_controller(&index, WorkloadKey::for_controller(config, belay_namespace)).await;
     FetchedWorkloads { settings, index, hidden_by, unread: reading.unread }
 }
 
@@ -144,16 +144,16 @@ pub(super) async fn pod(
     let labels = object.labels();
     let excluded = settings.rules.excludes(namespace);
     let number = selects.iter().position(|selects| !excluded && selects.matches(namespace, labels));
-    let index = Index::new(rules).controlled_by(WorkloadKey::of_controller(config, belay_namespace));
+    let index = Index::new(rules).with_controller(WorkloadKey::for_controller(config, belay_namespace));
 
-    let mut holds = reading.fill(&index, config.eviction_hold.enabled).await;
+    let mut holds = reading.load_index(&index, config.eviction_hold.enabled).await;
     if config.eviction_hold.enabled {
-        reading.fill_controller(&index, WorkloadKey::of_controller(config, belay_namespace)).await;
+        reading.load_controller(&index, WorkloadKey::for_controller(config, belay_namespace)).await;
     }
     let governed = match number.and_then(|number| Some((number, index.rules().get(number)?))) {
         Some((number, rule)) => {
             let pod = project::busy::pod(&object, rule, Clock::wall());
-            let live = reading.live(rule, &pod).await;
+            let live = reading.read_rule_inputs(rule, &pod).await;
             if let Err(problem) = &live {
                 reading.unread.push(format!("inputs of busy rule {}: {problem}", rule.spec.name));
             }
@@ -169,7 +169,7 @@ pub(super) async fn pod(
     let budgets = reading.list::<PodDisruptionBudget>("PodDisruptionBudgets").await;
     let budgets = budgets.iter().map(|budget| project::cost::budget(budget, Clock::wall()));
     let budgets = budgets.filter(|budget| (budget.selects)(labels)).collect();
-    let controller_is_missing = reading.misses_controller(&subset).await;
+    let controller_is_missing = reading.is_controller_missing(&subset).await;
     Ok(FetchedPod {
         object,
         subset,
@@ -191,39 +191,39 @@ pub(super) async fn cluster(
     now: Timestamp,
 ) -> anyhow::Result<FetchedCluster> {
     let (rules, selects) = config.busy_hints.compile().map_err(|(key, problem)| anyhow!("{key}: {problem}"))?;
-    let left_out = LeftOut::of(config.rules(belay_namespace), &selects, &rules);
+    let left_out = CostExclusions::new(config.rules(belay_namespace), &selects, &rules);
     let costs = &config.deletion_cost;
-    let mut cluster = Cluster::new(costs.options(), costs.stand_down());
+    let mut cluster = Cluster::new(costs.options(), costs.initial_pause());
     // Nodes, ReplicaSets and pods are required. The other kinds are optional.
-    for node in all::<NodeSubset>(client, "nodes").await? {
+    for node in list_required::<NodeSubset>(client, "nodes").await? {
         cluster.put_node(project::cost::node(&node, now));
     }
-    for set in all::<ReplicaSetSubset>(client, "ReplicaSets").await? {
+    for set in list_required::<ReplicaSetSubset>(client, "ReplicaSets").await? {
         cluster.put_set(project::cost::set(&set));
     }
-    for pod in all::<PodSubset>(client, "pods").await? {
+    for pod in list_required::<PodSubset>(client, "pods").await? {
         cluster.put_pod(project::cost::pod(&pod, &left_out, now), now);
     }
     let mut unread = Vec::new();
-    match pages(&Api::<ReplicationControllerSubset>::all(client.clone())).await {
+    match list_paged(&Api::<ReplicationControllerSubset>::all(client.clone())).await {
         Ok(sets) => sets.iter().for_each(|set| cluster.put_set(project::cost::replication_controller(set).0)),
         Err(error) => unread.push(format!("ReplicationControllers: {}", describe(&error))),
     }
-    match pages(&Api::<DeploymentSubset>::all(client.clone())).await {
+    match list_paged(&Api::<DeploymentSubset>::all(client.clone())).await {
         Ok(all) => all.iter().for_each(|one| cluster.put_deployment(project::cost::deployment(one))),
         Err(error) => unread.push(format!("Deployments: {}", describe(&error))),
     }
-    match pages(&Api::<PodDisruptionBudget>::all(client.clone())).await {
+    match list_paged(&Api::<PodDisruptionBudget>::all(client.clone())).await {
         Ok(budgets) => budgets.iter().for_each(|budget| cluster.put_budget(project::cost::budget(budget, now))),
         Err(error) => unread.push(format!("PodDisruptionBudgets: {}", describe(&error))),
     }
-    match of_karpenter(client, "NodeClaim").await {
+    match list_karpenter(client, "NodeClaim").await {
         Ok(claims) => claims.iter().for_each(|claim| cluster.put_claim(project::cost::claim(claim))),
         Err(problem) => unread.push(format!("NodeClaims: {problem}")),
     }
-    match of_karpenter(client, "NodePool").await {
+    match list_karpenter(client, "NodePool").await {
         Ok(pools) => {
-            for Pool { name, is_still } in pools.iter().map(project::cost::pool) {
+            for Pool { name, never_consolidates: is_still } in pools.iter().map(project::cost::pool) {
                 cluster.put_pool(&name, is_still);
             }
         }
@@ -231,7 +231,7 @@ pub(super) async fn cluster(
     }
     if config.consolidation.mode != belay_api::config::ConsolidationMode::Off {
         let kind = kube::core::GroupVersionKind::gvk("belay.dev", "v1alpha1", "ConsolidationPlan");
-        match pages(&Api::all_with(client.clone(), &kube::core::ApiResource::from_gvk(&kind))).await {
+        match list_paged(&Api::all_with(client.clone(), &kube::core::ApiResource::from_gvk(&kind))).await {
             Ok(plans) => plans.iter().filter_map(project::cost::plan).for_each(|nodes| cluster.put_plan(&nodes.0, now)),
             Err(error) => unread.push(format!("ConsolidationPlans: {}", describe(&error))),
         }
@@ -240,20 +240,20 @@ pub(super) async fn cluster(
     Ok(FetchedCluster { cluster, options: costs.options(), enabled: costs.enabled, unread })
 }
 
-async fn all<K>(client: &Client, what: &str) -> anyhow::Result<Vec<K>>
+async fn list_required<K>(client: &Client, what: &str) -> anyhow::Result<Vec<K>>
 where
     K: Resource<DynamicType = ()> + Clone + DeserializeOwned + std::fmt::Debug,
 {
-    let found = pages(&Api::<K>::all(client.clone())).await.map_err(|error| with_advice(&error));
+    let found = list_paged(&Api::<K>::all(client.clone())).await.map_err(|error| with_advice(&error));
     found.with_context(|| format!("cannot read {what}"))
 }
 
 /// Lists all objects page by page. Restarts once if the continue token expires.
-async fn pages<K>(api: &Api<K>) -> kube::Result<Vec<K>>
+async fn list_paged<K>(api: &Api<K>) -> kube::Result<Vec<K>>
 where
     K: Clone + DeserializeOwned + std::fmt::Debug,
 {
-    let (mut page, mut items, mut expired) = (ListParams::default().limit(PAGE), Vec::new(), false);
+    let (mut page, mut items, mut expired) = (ListParams::default().limit(PAGE_SIZE), Vec::new(), false);
     loop {
         match api.list(&page).await {
             Ok(mut list) => {
@@ -264,7 +264,7 @@ where
                 }
             }
             Err(kube::Error::Api(status)) if status.code == 410 && !expired => {
-                (page, expired) = (ListParams::default().limit(PAGE), true);
+                (page, expired) = (ListParams::default().limit(PAGE_SIZE), true);
                 items.clear();
             }
             Err(error) => return Err(error),
@@ -273,15 +273,15 @@ where
 }
 
 /// Lists the objects of a Karpenter kind. Returns an empty list if Karpenter is not installed.
-async fn of_karpenter(client: &Client, kind: &str) -> Result<Vec<DynamicObject>, String> {
-    of_kind(client, &GroupKind::new("karpenter.sh", kind), "").await
+async fn list_karpenter(client: &Client, kind: &str) -> Result<Vec<DynamicObject>, String> {
+    list_custom(client, &GroupKind::new("karpenter.sh", kind), "").await
 }
 
 /// Lists custom resources, in `namespace` if the kind is namespaced. Returns an empty list if the kind is not served.
-async fn of_kind(client: &Client, kind: &GroupKind, namespace: &str) -> Result<Vec<DynamicObject>, String> {
+async fn list_custom(client: &Client, kind: &GroupKind, namespace: &str) -> Result<Vec<DynamicObject>, String> {
     let served = look_up(client, kind).await.map_err(|error| describe(&error))?;
     let Some(served) = served else { return Ok(Vec::new()) };
-    pages(&served.api(client, namespace)).await.map_err(|error| describe(&error))
+    list_paged(&served.api(client, namespace)).await.map_err(|error| describe(&error))
 }
 
 struct Fetcher<'a> {
@@ -293,7 +293,7 @@ struct Fetcher<'a> {
 impl Fetcher<'_> {
     /// Returns the configured settings, with this namespace excluded if its label opts it out.
     async fn settings(&mut self, config: &Config, belay_namespace: &str) -> Settings {
-        let mut settings = Settings::of(config, belay_namespace);
+        let mut settings = Settings::from_config(config, belay_namespace);
         match Api::<Namespace>::all(self.client.clone()).get_opt(self.namespace).await {
             Ok(Some(found)) if is_ignored(found.labels()) => settings.rules.excluded_namespaces.push(found.name_any()),
             Ok(_) => {}
@@ -302,7 +302,7 @@ impl Fetcher<'_> {
         settings
     }
 
-    async fn fill_controller(&mut self, index: &Index, key: WorkloadKey) {
+    async fn load_controller(&mut self, index: &Index, key: WorkloadKey) {
         match Api::<DeploymentSubset>::namespaced(self.client.clone(), &key.namespace).get_opt(&key.name).await {
             Ok(Some(found)) => IndexSink(index.clone()).apply(project::deployment(&found)),
             Ok(None) => {}
@@ -311,12 +311,12 @@ impl Fetcher<'_> {
     }
 
     /// Loads the objects that handover decisions read in this namespace into `index`. Returns the namespace's holds.
-    async fn fill(&mut self, index: &Index, handovers: bool) -> Vec<HoldView> {
+    async fn load_index(&mut self, index: &Index, handovers: bool) -> Vec<HoldView> {
         let mut sink = IndexSink(index.clone());
         let pods: Vec<PodSubset> = self.list("pods").await;
         sink.replace(pods.iter().map(|pod| project::pod(pod, false)).collect());
         let holds = self.list::<DeserializeGuard<EvictionHold>>("EvictionHolds").await;
-        let holds: Vec<HoldView> = holds.iter().filter_map(fill::hold).collect();
+        let holds: Vec<HoldView> = holds.iter().filter_map(populate::hold).collect();
         sink.replace(holds.clone());
         if !handovers {
             return holds;
@@ -326,17 +326,17 @@ impl Fetcher<'_> {
         let deployments: Vec<DeploymentSubset> = self.list("Deployments").await;
         sink.replace(deployments.iter().map(project::deployment).collect());
         let policies = self.list::<DeserializeGuard<HandoverPolicy>>("HandoverPolicies").await;
-        sink.replace(policies.iter().map(fill::policy).collect());
+        sink.replace(policies.iter().map(populate::policy).collect());
         sink.replace(self.list("PersistentVolumeClaims").await.iter().map(project::claim).collect());
         sink.replace(self.list("StatefulSets").await.iter().map(project::stateful_set).collect());
-        match of_kind(self.client, &project::rollout::kind(), self.namespace).await {
+        match list_custom(self.client, &project::rollout::kind(), self.namespace).await {
             Ok(rollouts) => sink.replace(rollouts.iter().map(project::rollout::rollout).collect()),
             Err(problem) => self.unread.push(format!("Rollouts: {problem}")),
         }
-        self.fill_autoscalers(index).await;
+        self.load_autoscalers(index).await;
         match Api::<NodeSubset>::all(self.client.clone()).list(&ListParams::default()).await {
             Ok(nodes) => {
-                let seen = |node: &NodeSubset| SeenNode { view: project::node(node), at: Clock::wall() };
+                let seen = |node: &NodeSubset| ObservedNode { view: project::node(node), at: Clock::wall() };
                 sink.replace(nodes.items.iter().map(seen).collect());
             }
             Err(error) => self.unread.push(format!("nodes: {}", describe(&error))),
@@ -344,12 +344,12 @@ impl Fetcher<'_> {
         holds
     }
 
-    async fn fill_autoscalers(&mut self, index: &Index) {
+    async fn load_autoscalers(&mut self, index: &Index) {
         let mut sink = AutoscalerSink { index: index.clone(), scaler_kind: ScalerKind::HorizontalPodAutoscaler };
         let horizontal: Vec<AutoscalerSubset> = self.list("HorizontalPodAutoscalers").await;
         sink.replace(horizontal.iter().map(project::autoscaler::horizontal).collect());
         let mut sink = AutoscalerSink { index: index.clone(), scaler_kind: ScalerKind::ScaledObject };
-        match of_kind(self.client, &scaled_object(), self.namespace).await {
+        match list_custom(self.client, &scaled_object(), self.namespace).await {
             Ok(scaled) => sink.replace(scaled.iter().map(project::autoscaler::scaled_object).collect()),
             Err(problem) => self.unread.push(format!("ScaledObjects: {problem}")),
         }
@@ -370,10 +370,10 @@ impl Fetcher<'_> {
         }
     }
 
-    async fn misses_controller(&mut self, pod: &PodSubset) -> bool {
+    async fn is_controller_missing(&mut self, pod: &PodSubset) -> bool {
         let Some(controller) = project::busy::controller(&pod.metadata) else { return false };
         let GroupKind { group, kind } = &controller.kind;
-        let Some(group) = looks_for_controller(&project::removers::pod(pod, Clock::wall()), group) else {
+        let Some(group) = controller_lookup_group(&project::removers::pod(pod, Clock::wall()), group) else {
             return false;
         };
         let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, "v1", kind));
@@ -388,7 +388,7 @@ impl Fetcher<'_> {
         }
     }
 
-    async fn live(&self, rule: &Rule, pod: &BusyPod) -> Result<LiveFacts, String> {
+    async fn read_rule_inputs(&self, rule: &Rule, pod: &BusyPod) -> Result<LiveFacts, String> {
         let resources = Resources::default();
         for kind in rule.owner_kinds() {
             let served = look_up(self.client, kind).await.map_err(|error| describe(&error))?;

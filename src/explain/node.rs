@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use belay_decide::cost::cluster::Cluster;
 use belay_decide::cost::{
-    CostOwner, CostPod, Group, Keep, Options, PodHold, Protection, SetView, Verdict, Withheld, withheld,
+    CostOwner, CostPod, Group, KeepReason, Options, PodHold, Protection, SetView, Verdict, Withheld, withheld,
 };
 use belay_decide::node_removal;
 use jiff::Timestamp;
@@ -14,7 +14,7 @@ use super::pod::write_unread;
 use belay_report::page::{HumanReadable, Page, Row};
 
 /// Maximum number of upcoming pod removals to show per workload.
-const NEXT: usize = 5;
+const MAX_REMOVALS: usize = 5;
 
 /// The cluster state that a node's explanation needs.
 pub(super) struct FetchedCluster {
@@ -60,15 +60,15 @@ struct RankReport {
     place: usize,
     of: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
-    before: Option<Neighbour>,
+    before: Option<Neighbor>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    after: Option<Neighbour>,
+    after: Option<Neighbor>,
 }
 
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
-struct Neighbour {
+struct Neighbor {
     name: String,
     rank: i32,
     pods: u32,
@@ -118,16 +118,16 @@ pub(super) fn explain(seen: &FetchedCluster, name: &str, now: Timestamp) -> Opti
     let facts = cluster.node(name)?;
     let ranking = cluster.ranking();
     let (group, because, pods) = match ranking.verdict(name)? {
-        Verdict::Ranked(ranked) => (ranked.group.as_str(), why(seen, name, ranked.group), Some(ranked.pods)),
+        Verdict::Ranked(ranked) => (ranked.group.as_str(), group_reason(seen, name, ranked.group), Some(ranked.pods)),
         Verdict::Waiting { group: waiting, pods } => {
             let because = format!(
                 "{}; it has no rank because only the first {} nodes are ranked (deletionCost.maxNodes)",
-                why(seen, name, *waiting),
+                group_reason(seen, name, *waiting),
                 seen.options.max_nodes
             );
             (waiting.as_str(), because, Some(*pods))
         }
-        Verdict::Protected(protection) => ("Protected", protected(protection), None),
+        Verdict::Protected(protection) => ("Protected", protection_reason(protection), None),
     };
     let sets = cluster.sets_on(name).into_iter();
     let mut workloads: Vec<_> = sets.filter_map(|set| workload(cluster, set, name, now)).collect();
@@ -145,7 +145,7 @@ pub(super) fn explain(seen: &FetchedCluster, name: &str, now: Timestamp) -> Opti
     })
 }
 
-fn why(seen: &FetchedCluster, name: &str, group: Group) -> String {
+fn group_reason(seen: &FetchedCluster, name: &str, group: Group) -> String {
     let facts = seen.cluster.node(name);
     match group {
         Group::Draining => match facts.and_then(|facts| node_removal::reason(&facts.node)) {
@@ -158,26 +158,26 @@ fn why(seen: &FetchedCluster, name: &str, group: Group) -> String {
     }
 }
 
-fn protected(protection: &Protection) -> String {
+fn protection_reason(protection: &Protection) -> String {
     match protection {
         Protection::Node(keep) => match keep {
-            Keep::DoNotDisrupt => "the node has the annotation karpenter.sh/do-not-disrupt".to_owned(),
-            Keep::ScaleDownDisabled => {
+            KeepReason::DoNotDisrupt => "the node has the annotation karpenter.sh/do-not-disrupt".to_owned(),
+            KeepReason::ScaleDownDisabled => {
                 "the node has the annotation cluster-autoscaler.kubernetes.io/scale-down-disabled".to_owned()
             }
-            Keep::FixedGroup => {
+            KeepReason::FixedGroup => {
                 "the cluster runs Karpenter, but Karpenter does not manage this node and its pool is not listed in \
                  deletionCost.nodePools"
                     .to_owned()
             }
-            Keep::ControlPlane => "the node is a control plane node".to_owned(),
-            Keep::ConsolidationOff => {
+            KeepReason::ControlPlane => "the node is a control plane node".to_owned(),
+            KeepReason::ConsolidationOff => {
                 "the node's NodePool is never consolidated (consolidateAfter: Never, or a static pool)".to_owned()
             }
         },
         Protection::OtherPool => "the node's pool is not listed in deletionCost.nodePools".to_owned(),
         Protection::StoodDown => "paused because another controller sets deletion costs on these pods".to_owned(),
-        Protection::Pod { pod, hold } => format!("pod {pod} blocks node removal: {}", why_it_stays(*hold)),
+        Protection::Pod { pod, hold } => format!("pod {pod} blocks node removal: {}", blocking_reason(*hold)),
         Protection::JustFreed => {
             "a pod that blocked node removal left recently, and a similar pod may be scheduled soon".to_owned()
         }
@@ -186,7 +186,7 @@ fn protected(protection: &Protection) -> String {
 }
 
 /// Returns why a pod blocks the removal of its node.
-pub(super) fn why_it_stays(hold: PodHold) -> &'static str {
+pub(super) fn blocking_reason(hold: PodHold) -> &'static str {
     match hold {
         PodHold::DoNotDisrupt => "annotation karpenter.sh/do-not-disrupt",
         PodHold::NotSafeToEvict => "annotation cluster-autoscaler.kubernetes.io/safe-to-evict: \"false\"",
@@ -198,12 +198,10 @@ pub(super) fn why_it_stays(hold: PodHold) -> &'static str {
 fn rank(cluster: &Cluster, name: &str) -> Option<RankReport> {
     let ranking = cluster.ranking();
     let neighbour = |name: &str| match ranking.verdict(name) {
-        Some(Verdict::Ranked(ranked)) => {
-            Some(Neighbour { name: name.to_owned(), rank: ranked.rank, pods: ranked.pods })
-        }
+        Some(Verdict::Ranked(ranked)) => Some(Neighbor { name: name.to_owned(), rank: ranked.rank, pods: ranked.pods }),
         _ => None,
     };
-    let (before, after) = ranking.neighbours(name);
+    let (before, after) = ranking.neighbors(name);
     Some(RankReport {
         rank: ranking.rank_of(name)?,
         place: ranking.order().position(|other| other == name)? + 1,
@@ -238,7 +236,7 @@ fn workload(cluster: &Cluster, uid: &str, node: &str, now: Timestamp) -> Option<
                  would change that order"
             ),
         }),
-        next: next(&cluster.removal(uid, now), &desired),
+        next: next_removals(&cluster.removal_order(uid, now), &desired),
     })
 }
 
@@ -247,25 +245,25 @@ fn spread_over(set: &SetView, (key, max_skew): (&str, i32)) -> String {
     format!("{key} (maxSkew {max_skew}{})", if is_own { "" } else { ", from deletionCost.spreadZones" })
 }
 
-fn next(batches: &[Vec<&CostPod>], desired: &BTreeMap<&str, Option<i32>>) -> Vec<Removal> {
+fn next_removals(batches: &[Vec<&CostPod>], desired: &BTreeMap<&str, Option<i32>>) -> Vec<Removal> {
     let of_batch = |batch: &Vec<&CostPod>| {
         let last = batch.len().saturating_sub(1);
         let removal = |(at, pod): (usize, &&CostPod)| removal(pod, desired, at < last);
         batch.iter().enumerate().map(removal).collect::<Vec<_>>()
     };
-    batches.iter().flat_map(of_batch).take(NEXT).collect()
+    batches.iter().flat_map(of_batch).take(MAX_REMOVALS).collect()
 }
 
 fn removal(pod: &CostPod, desired: &BTreeMap<&str, Option<i32>>, interchangeable: bool) -> Removal {
     let desired = desired.get(&*pod.name).copied().flatten();
-    let changes = pod.cost_owner.is_open() && pod.cost_owner.needs_write(desired);
+    let changes = pod.cost_owner.is_writable() && pod.cost_owner.needs_write(desired);
     Removal {
         pod: pod.name.to_string(),
         node: pod.node.as_deref().map(str::to_owned),
         cost: pod.cost_owner.effective(),
         owner: match pod.cost_owner {
             CostOwner::Ours(_) | CostOwner::Stripped(_) => "Belay",
-            CostOwner::Theirs { .. } | CostOwner::GivenUp | CostOwner::OtherPart(_) => "Other",
+            CostOwner::Theirs { .. } | CostOwner::GivenUp | CostOwner::Handover(_) => "Other",
             CostOwner::Absent => "Nobody",
         },
         about_to_be: changes.then(|| desired.map_or_else(|| "(removed)".to_owned(), |value| value.to_string())),
@@ -305,7 +303,7 @@ impl RankReport {
     fn write(&self, page: &mut Page) {
         page.heading("Rank:", &format!(" {}, position {} of {} to be emptied", self.rank, self.place, self.of));
         for (word, neighbour) in [("previous node", &self.before), ("next node", &self.after)] {
-            if let Some(Neighbour { name, rank, pods }) = neighbour {
+            if let Some(Neighbor { name, rank, pods }) = neighbour {
                 page.line(2, &format!("{word}: {name} (rank {rank}, {pods} pods)"));
             }
         }
@@ -331,7 +329,7 @@ impl WorkloadReport {
             let open = removal.interchangeable.then(|| "tied with the next pod".to_owned());
             let notes: Vec<_> = coming.into_iter().chain(open).collect();
             let cost = format!("{} ({})", removal.cost, removal.owner);
-            Row::of([removal.pod.clone(), format!("{node}{mark}"), cost]).note(notes.join("; "))
+            Row::new([removal.pod.clone(), format!("{node}{mark}"), cost]).note(notes.join("; "))
         });
         page.table(&["POD", "NODE", "COST"], "", &rows.collect::<Vec<_>>());
     }

@@ -8,7 +8,7 @@ use belay_decide::answer::Answer;
 use belay_decide::busy::reconcile::{Input, NodeDrain, reconcile};
 use belay_decide::busy::{OwnerLookup, StateReason, evaluate_state, eviction as busy_eviction, hints};
 use belay_decide::drain::Moment;
-use belay_decide::eviction::{self, ByRule};
+use belay_decide::eviction::{self, BusyRuleResult};
 use belay_decide::hold;
 use belay_decide::ownership::{Holder, Key, Record, holder};
 use belay_decide::removers::{
@@ -22,7 +22,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::fetch::FetchedPod;
-use super::node::why_it_stays;
+use super::node::blocking_reason;
 use crate::input;
 use belay_cluster::live::busy_rule::facts;
 use belay_cluster::project;
@@ -121,11 +121,11 @@ pub(super) fn explain(pod: &FetchedPod, now: Timestamp) -> Report {
         node: object.data["spec"]["nodeName"].as_str().map(str::to_owned),
         fit: None,
         state: state(pod, now),
-        hints: hints_of(pod, now),
-        must_stay: must_stay(&project::removers::pod(&pod.subset, now), now).map(|stay| why_it_stays(stay.hold)),
+        hints: hint_reports(pod, now),
+        must_stay: must_stay(&project::removers::pod(&pod.subset, now), now).map(|stay| blocking_reason(stay.hold)),
         removers: removers(pod, eviction.held, now),
         eviction,
-        holds: pod.holds.iter().map(HoldReport::of).collect(),
+        holds: pod.holds.iter().map(HoldReport::from_hold).collect(),
         unread: pod.unread.clone(),
     }
 }
@@ -145,10 +145,10 @@ impl Report {
 }
 
 fn state(pod: &FetchedPod, now: Timestamp) -> Option<StateReport> {
-    let (rule, seen) = pod.seen()?;
+    let (rule, seen) = pod.rule_inputs()?;
     let verdict = evaluate_state(rule, &seen, now);
     let text = |index: usize| rule.states.get(index).map(|(_, expression)| expression.text().to_owned());
-    let (because, expression) = match &verdict.because {
+    let (because, expression) = match &verdict.reason {
         StateReason::PodFinished => ("the pod has terminated".to_owned(), None),
         StateReason::Expression(index) => (format!("states[{index}] is true"), text(*index)),
         StateReason::Failed(index, error) => {
@@ -180,11 +180,11 @@ fn state(pod: &FetchedPod, now: Timestamp) -> Option<StateReport> {
     })
 }
 
-fn hints_of(pod: &FetchedPod, now: Timestamp) -> Vec<Hint> {
+fn hint_reports(pod: &FetchedPod, now: Timestamp) -> Vec<Hint> {
     let meta = &pod.object.metadata;
     let record = Record::parse(project::busy::managed(meta).as_deref());
     let marks = project::busy::marks(meta);
-    let coming = coming(pod, now);
+    let coming = pending_changes(pod, now);
     let report = |key: &Key| {
         let value = marks.get(key).cloned();
         let owner = match holder(&record, key, value.as_deref()) {
@@ -204,10 +204,10 @@ fn hints_of(pod: &FetchedPod, now: Timestamp) -> Vec<Hint> {
 }
 
 /// Returns the changes that the controller would make to the pod, based on the current result of its busy rule.
-fn coming(pod: &FetchedPod, now: Timestamp) -> BTreeMap<Key, Option<String>> {
+fn pending_changes(pod: &FetchedPod, now: Timestamp) -> BTreeMap<Key, Option<String>> {
     let input = Input {
-        governed: pod.seen(),
-        living: None,
+        governed: pod.rule_inputs(),
+        existing_uid: None,
         siblings: 0,
         holds: Vec::new(),
         node: NodeDrain::None,
@@ -227,26 +227,26 @@ fn eviction(pod: &FetchedPod, now: Timestamp) -> EvictionReport {
     let (namespace, name) = (pod.object.namespace().unwrap_or_default(), pod.object.name_any());
     let request = hold::Request { namespace: &namespace, name: &name, uid: None, dry_run: false, evictor: "" };
     let moment = Moment { wall: now, uptime: std::time::Duration::ZERO };
-    let by_rule = pod.seen().map(|(rule, seen)| {
+    let by_rule = pod.rule_inputs().map(|(rule, seen)| {
         let holds: Vec<_> = pod.holds.iter().collect();
         let read = match pod.governed.as_ref().map(|(_, _, live)| live) {
-            Some(Err(problem)) => busy_eviction::Read::Failed(problem),
-            _ => busy_eviction::Read::Live,
+            Some(Err(problem)) => busy_eviction::ReadSource::Failed(problem),
+            _ => busy_eviction::ReadSource::Live,
         };
         let facts = facts(rule, seen, &holds, read);
         busy_eviction::decide(&request, &pod.settings.rules, &facts, None, moment)
     });
     let by_policy = || {
-        pod.index.victim(&namespace, &name, &pod.settings.default_policy, true, |facts| {
+        pod.index.with_eviction_facts(&namespace, &name, &pod.settings.default_policy, true, |facts| {
             hold::decide(&request, &pod.settings.rules, facts, None, moment)
         })
     };
-    let by_rule = by_rule.map_or(ByRule::NoRule, ByRule::Says);
-    EvictionReport::of(&eviction::decide(by_rule, || Some(by_policy())).answer)
+    let by_rule = by_rule.map_or(BusyRuleResult::NoRule, BusyRuleResult::Evaluated);
+    EvictionReport::from_answer(&eviction::decide(by_rule, || Some(by_policy())).answer)
 }
 
 impl EvictionReport {
-    pub(super) fn of(answer: &Answer) -> Self {
+    pub(super) fn from_answer(answer: &Answer) -> Self {
         match answer {
             Answer::Hold(held) => Self { held: true, reason: held.reason, message: Some(held.message.clone()) },
             Answer::Allow(allowed) => Self { held: false, reason: allowed.reason(), message: allowed.warning() },
@@ -290,7 +290,7 @@ fn local_volume(volume: &Value) -> Option<LocalVolume<'_>> {
 }
 
 impl HoldReport {
-    pub(super) fn of(hold: &HoldView) -> Self {
+    pub(super) fn from_hold(hold: &HoldView) -> Self {
         Self {
             name: hold.name.clone(),
             reason: hold.spec.reason.as_str(),
@@ -346,7 +346,7 @@ impl HumanReadable for Report {
         let rows = self.hints.iter().map(|hint| {
             let value = hint.value.as_deref().unwrap_or("(unset)");
             let coming = hint.about_to_be.as_ref().map(|value| format!("pending change: {value}")).unwrap_or_default();
-            Row::of([format!("{} {}", hint.kind, hint.key), value.to_owned(), hint.owner.to_owned()]).note(coming)
+            Row::new([format!("{} {}", hint.kind, hint.key), value.to_owned(), hint.owner.to_owned()]).note(coming)
         });
         page.table(&["KEY", "VALUE", "SET BY"], "", &rows.collect::<Vec<_>>());
         page.gap();
@@ -356,11 +356,11 @@ impl HumanReadable for Report {
         }
         page.heading("Eviction clients:", "");
         let rows = self.removers.iter().map(|prediction| {
-            let row = Row::of([prediction.remover.to_owned(), format!("{:?}", prediction.verdict)])
+            let row = Row::new([prediction.remover.to_owned(), format!("{:?}", prediction.verdict)])
                 .note(prediction.because.clone());
             match prediction.verdict {
-                Verdict::Waits => row.toned(1, Tone::Waiting),
-                Verdict::Goes => row.toned(1, Tone::Good),
+                Verdict::Waits => row.with_tone(1, Tone::Waiting),
+                Verdict::Goes => row.with_tone(1, Tone::Good),
                 Verdict::Stays | Verdict::Ignored => row,
             }
         });

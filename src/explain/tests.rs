@@ -64,7 +64,7 @@ fn runner(busy: bool) -> (&'static str, Reply) {
     (OWNER, Reply::Json(owner))
 }
 
-fn of_runner() -> (&'static str, Reply) {
+fn runner_pod() -> (&'static str, Reply) {
     (POD, Reply::Json(pod(&controller("ci.example/v2", "Runner", "r", "r-1"))))
 }
 
@@ -85,13 +85,13 @@ async fn cluster(answers: &[(&'static str, Reply)]) -> ApiServer {
     });
     let answers: BTreeMap<_, _> = empty.into_iter().chain(pods).chain(answers.iter().cloned()).collect();
     ApiServer::start(move |asked| {
-        answers.get(asked.what.as_str()).cloned().unwrap_or(Reply::Status(404, "there is no such thing"))
+        answers.get(asked.method_and_path.as_str()).cloned().unwrap_or(Reply::Status(404, "there is no such thing"))
     })
     .await
 }
 
 /// Renders a report as JSON and as plain text.
-fn told(report: &(impl HumanReadable + Serialize)) -> (Value, String) {
+fn render(report: &(impl HumanReadable + Serialize)) -> (Value, String) {
     let mut page = Page::new(None, false);
     report.write(&mut page);
     (serde_json::to_value(report).unwrap(), page.text().to_owned())
@@ -100,17 +100,17 @@ fn told(report: &(impl HumanReadable + Serialize)) -> (Value, String) {
 async fn explained(api: &ApiServer, config: &Config) -> (Value, String) {
     let seen = fetch::pod(&api.client, config, "belay-system", "ci", "w").await.unwrap();
     let report = pod::explain(&seen, Clock::wall());
-    told(&report)
+    render(&report)
 }
 
-fn ruled() -> Config {
-    testing::config_of_rules(RULES)
+fn config_with_rules() -> Config {
+    testing::config_with_rules(RULES)
 }
 
 #[tokio::test]
-async fn a_busy_pod_is_explained_by_its_rule_its_hints_and_what_each_remover_would_do() {
-    let api = cluster(&[of_runner(), runner(true), (HOLDS, list(&[hold("Active")]))]).await;
-    let (json, text) = explained(&api, &ruled()).await;
+async fn busy_pod_shows_rule_hints_and_eviction_clients() {
+    let api = cluster(&[runner_pod(), runner(true), (HOLDS, list(&[hold("Active")]))]).await;
+    let (json, text) = explained(&api, &config_with_rules()).await;
     assert_eq!(
         (&json["namespace"], &json["name"], &json["uid"], &json["node"]),
         (&json!("ci"), &json!("w"), &json!("p"), &json!("node-1"))
@@ -150,7 +150,7 @@ async fn a_busy_pod_is_explained_by_its_rule_its_hints_and_what_each_remover_wou
 }
 
 #[tokio::test]
-async fn what_an_eviction_would_meet_is_what_the_webhook_would_answer() {
+async fn eviction_result_matches_webhook_response() {
     let web = |busy: bool| {
         let set = json!({"metadata": {"namespace": "ci", "name": "web-h", "uid": "s",
             "annotations": {"deployment.kubernetes.io/revision": "1"}, "labels": {"pod-template-hash": "h"},
@@ -180,17 +180,17 @@ async fn what_an_eviction_would_meet_is_what_the_webhook_would_answer() {
   states: [{state: Busy, when: has(pod.metadata.annotations.work)}]
 ";
     let table = [
-        ("idle, and alone", vec![of_runner(), runner(false)], RULES, false, "Idle"),
-        ("busy", vec![of_runner(), runner(true)], RULES, true, "PodBusy"),
-        ("its owner is gone", vec![of_runner()], RULES, true, "PodStateUnknown"),
+        ("idle, and alone", vec![runner_pod(), runner(false)], RULES, false, "Idle"),
+        ("busy", vec![runner_pod(), runner(true)], RULES, true, "PodBusy"),
+        ("its owner is gone", vec![runner_pod()], RULES, true, "PodStateUnknown"),
         (
             "its owner cannot be read",
-            vec![of_runner(), (OWNER, Reply::Status(403, "forbidden"))],
+            vec![runner_pod(), (OWNER, Reply::Status(403, "forbidden"))],
             RULES,
             true,
             "PodStateUnknown",
         ),
-        ("released", vec![of_runner(), runner(true), (HOLDS, list(&[hold("Released")]))], RULES, false, "Released"),
+        ("released", vec![runner_pod(), runner(true), (HOLDS, list(&[hold("Released")]))], RULES, false, "Released"),
         ("idle, and protected by a policy", web(false), own, true, "AwaitingRestart"),
         ("busy, and protected by a policy", web(true), own, true, "PodBusy"),
         (
@@ -203,25 +203,25 @@ async fn what_an_eviction_would_meet_is_what_the_webhook_would_answer() {
     ];
     for (name, answers, rules, held, reason) in table {
         let api = cluster(&answers).await;
-        let (json, text) = explained(&api, &testing::config_of_rules(rules)).await;
+        let (json, text) = explained(&api, &testing::config_with_rules(rules)).await;
         assert_eq!(json["eviction"]["held"], held, "{name}: {text}");
         assert_eq!(json["eviction"]["reason"], reason, "{name}: {text}");
     }
 }
 
 #[tokio::test]
-async fn what_could_not_be_read_is_said() {
+async fn pod_report_lists_read_errors() {
     let denied = Reply::Status(403, "User \"dev\" cannot");
-    let api = cluster(&[of_runner(), (OWNER, denied.clone()), (NODES, denied)]).await;
-    let (json, text) = explained(&api, &ruled()).await;
+    let api = cluster(&[runner_pod(), (OWNER, denied.clone()), (NODES, denied)]).await;
+    let (json, text) = explained(&api, &config_with_rules()).await;
     let unread: Vec<_> = json["unread"].as_array().unwrap().iter().map(|one| one.as_str().unwrap()).collect();
     assert_eq!(unread, ["nodes: User \"dev\" cannot", "inputs of busy rule runner: User \"dev\" cannot"]);
     assert!(text.contains("Not read: nodes"), "{text}");
 }
 
 #[tokio::test]
-async fn a_pod_that_no_rule_selects_is_explained_all_the_same() {
-    let api = cluster(&[of_runner()]).await;
+async fn pod_without_busy_rule_is_explained() {
+    let api = cluster(&[runner_pod()]).await;
     let excluded = testing::config(&format!(
         "evictionHold: {{excludedNamespaces: [ci]}}\nbusyHints:\n  enabled: true\n  rules:\n    {}",
         RULES.replace('\n', "\n    ")
@@ -235,14 +235,14 @@ async fn a_pod_that_no_rule_selects_is_explained_all_the_same() {
 }
 
 #[tokio::test]
-async fn a_pod_that_is_not_there_is_told_by_name() {
+async fn missing_pod_error_includes_name() {
     let api = cluster(&[]).await;
-    let error = fetch::pod(&api.client, &ruled(), "belay-system", "ci", "w").await.map(|_| ()).unwrap_err();
+    let error = fetch::pod(&api.client, &config_with_rules(), "belay-system", "ci", "w").await.map(|_| ()).unwrap_err();
     assert_eq!(format!("{error:#}"), "cannot read the pod ci/w: there is no such thing");
 }
 
 #[tokio::test]
-async fn the_configuration_is_the_clusters_own_where_none_is_named() {
+async fn configuration_defaults_to_config_map() {
     let maps = "GET /api/v1/namespaces/belay-system/configmaps";
     let map = |text: &str| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "belay"}, "data": {"config.yaml": text}});
     let good = "certs: {secretName: ca, dnsNames: [belay.svc]}\nwebhookConfigurations: {validating: b, mutating: b}";
@@ -258,7 +258,7 @@ async fn the_configuration_is_the_clusters_own_where_none_is_named() {
         let api = cluster(&[(maps, answer)]).await;
         match (fetch::config(&api.client, None, "belay-system").await, expected) {
             (Ok(_), Ok(())) => {
-                assert_eq!(api.asked()[0].query["labelSelector"], "app.kubernetes.io/part-of=belay", "{name}");
+                assert_eq!(api.take_requests()[0].query["labelSelector"], "app.kubernetes.io/part-of=belay", "{name}");
             }
             (Err(error), Err(words)) => assert!(format!("{error:#}").contains(words), "{name}: {error:#}"),
             (result, _) => panic!("{name}: {result:?}"),

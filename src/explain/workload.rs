@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::fetch::FetchedWorkloads;
 use super::pod::{EvictionReport, HoldReport, write_unread};
-use belay_cluster::cache::index::{Selected, WorkloadKey};
+use belay_cluster::cache::index::{SelectedWorkload, WorkloadKey};
 use belay_report::page::{HumanReadable, Page, Row};
 
 /// The explanation of a Deployment or Rollout.
@@ -82,10 +82,10 @@ struct PodReport {
 pub(super) fn explain(seen: &FetchedWorkloads, namespace: &str, name: &str, now: Timestamp) -> Option<Report> {
     let key = WorkloadKey::new(namespace, name);
     let default = &seen.settings.default_policy;
-    let (mut report, places) = seen.index.deployment(&key, default, |selected, workload, holds| {
-        (report(seen, selected, &holds, now), places(workload))
+    let (mut report, places) = seen.index.with_deployment(&key, default, |selected, workload, holds| {
+        (report(seen, selected, &holds, now), pod_placements(workload))
     })?;
-    let pods = places.into_iter().map(|Place { name, node, doomed }| {
+    let pods = places.into_iter().map(|PodPlacement { name, node, doomed }| {
         let eviction = eviction(seen, namespace, &name, now);
         PodReport { name, node, doomed, eviction }
     });
@@ -93,7 +93,7 @@ pub(super) fn explain(seen: &FetchedWorkloads, namespace: &str, name: &str, now:
     Some(report)
 }
 
-fn report(seen: &FetchedWorkloads, selected: &Selected<'_>, holds: &[&HoldView], now: Timestamp) -> Report {
+fn report(seen: &FetchedWorkloads, selected: &SelectedWorkload<'_>, holds: &[&HoldView], now: Timestamp) -> Report {
     let deployment = selected.deployment;
     let excluded = !seen.settings.hold_enabled || seen.settings.rules.excludes(&deployment.namespace);
     let conditions = selected.protection.as_ref().map(|protection| {
@@ -146,7 +146,7 @@ fn report(seen: &FetchedWorkloads, selected: &Selected<'_>, holds: &[&HoldView],
         surge: record
             .map(|record| format!("{} added to the original {}, since {:.0}", record.surge, record.base, record.since)),
         pods: Vec::new(),
-        holds: holds.iter().map(|hold| HoldReport::of(hold)).collect(),
+        holds: holds.iter().map(|hold| HoldReport::from_hold(hold)).collect(),
         unread: seen.unread.clone(),
     }
 }
@@ -167,18 +167,18 @@ fn as_policy(namespace: &str, protection: &Protection) -> PolicyView {
 }
 
 /// A pod and its node.
-struct Place {
+struct PodPlacement {
     name: String,
     node: Option<String>,
     doomed: Option<String>,
 }
 
-fn places(workload: &Workload<'_>) -> Vec<Place> {
+fn pod_placements(workload: &Workload<'_>) -> Vec<PodPlacement> {
     let doomed = |node: &str| workload.node_removals.get(node).map(|doomed| doomed.by.to_string());
     let mut places: Vec<_> = workload
         .pods
         .iter()
-        .map(|pod| Place {
+        .map(|pod| PodPlacement {
             name: pod.name.to_string(),
             node: pod.node.as_deref().map(str::to_owned),
             doomed: pod.node.as_deref().and_then(doomed),
@@ -192,10 +192,10 @@ fn places(workload: &Workload<'_>) -> Vec<Place> {
 fn eviction(seen: &FetchedWorkloads, namespace: &str, name: &str, now: Timestamp) -> EvictionReport {
     let request = hold::Request { namespace, name, uid: None, dry_run: false, evictor: "" };
     let moment = Moment { wall: now, uptime: std::time::Duration::ZERO };
-    let answer = seen.index.victim(namespace, name, &seen.settings.default_policy, true, |facts| {
+    let answer = seen.index.with_eviction_facts(namespace, name, &seen.settings.default_policy, true, |facts| {
         hold::decide(&request, &seen.settings.rules, facts, None, moment).answer
     });
-    EvictionReport::of(&answer)
+    EvictionReport::from_answer(&answer)
 }
 
 impl HumanReadable for Report {
@@ -236,7 +236,7 @@ impl HumanReadable for Report {
             let (verdict, tone) = pod.eviction.verdict();
             let answer = format!("{verdict} ({})", pod.eviction.reason);
             let message = pod.eviction.message.clone().unwrap_or_default();
-            Row::of([pod.name.clone(), node, answer]).toned(2, tone).note(message)
+            Row::new([pod.name.clone(), node, answer]).with_tone(2, tone).note(message)
         });
         page.table(&["POD", "NODE", "EVICTION"], "", &rows.collect::<Vec<_>>());
         if !self.holds.is_empty() {

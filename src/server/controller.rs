@@ -5,31 +5,31 @@ mod plans;
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
-use belay_decide::probe::Memory;
+use belay_decide::probe::ProbeHistory;
 use kube::Client;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use super::Options;
 use super::admin::{self, Admin};
-use super::process::{CostCache, Prepared, Process, conditions, identity};
-use belay_api::config::{CertsMode, Config, Selects};
+use super::process::{CostCache, Process, StartupConfig, conditions, identity};
+use belay_api::config::{CertsMode, Config, RuleSelector};
 use belay_cluster::apply::Applier;
 use belay_cluster::cache::index::Index;
 use belay_cluster::cache::trust::Trust;
-use belay_cluster::fill::fill_requests;
 use belay_cluster::lease::{self, Leadership};
 use belay_cluster::live::pods::LiveReader;
 use belay_cluster::live::probe::Prober;
 use belay_cluster::metrics::Metrics;
-use belay_cluster::project::cost::LeftOut;
+use belay_cluster::populate::watch_evictions;
+use belay_cluster::project::cost::CostExclusions;
 use belay_cluster::rate::TokenBucket;
 use belay_cluster::tasks::Tasks;
 use belay_cluster::watch::discovery::Resources;
 use belay_cluster::watch::{Health, RuleHealth, Watches, settled, synced};
-use belay_controllers::queue::Written;
+use belay_controllers::queue::PendingWrites;
 use belay_controllers::{
-    OwnPod, Shared, busy, certificates, costs, eviction_requests, handover, mistakes, policies, probe, standby,
+    OwnPod, Shared, busy, certificates, config_check, costs, eviction_requests, handover, policies, probe, standby,
 };
 
 pub(crate) async fn run(
@@ -37,8 +37,8 @@ pub(crate) async fn run(
     standby_pods: Option<String>,
     plan_owner: Option<String>,
 ) -> anyhow::Result<()> {
-    let mut prepared = Prepared::load(&options)?;
-    let (index, dirty) = Index::following(std::mem::take(&mut prepared.rules));
+    let mut prepared = StartupConfig::load(&options)?;
+    let (index, dirty) = Index::with_dirty_tracking(std::mem::take(&mut prepared.rules));
     let cluster = prepared.cluster();
     let process = Process::start(&options, prepared, index, cluster, tokio::runtime::Handle::current(), None).await?;
     let admin_listener = TcpListener::bind(options.admin_listen)
@@ -82,7 +82,7 @@ pub(crate) async fn run(
         metrics: Arc::clone(&metrics),
         health: health.clone(),
     };
-    let left_out = LeftOut::of(config.rules(&options.namespace), &selects, shared.index.rules());
+    let left_out = CostExclusions::new(config.rules(&options.namespace), &selects, shared.index.rules());
     let handover = handover::Controller::new(shared.clone(), left_out);
     let busy = busy_controller(&options, &shared, selects, &rule_health);
     let plans = plans::start(
@@ -97,9 +97,10 @@ pub(crate) async fn run(
     let ranking = costs.clone().map(|CostCache { costs, health, .. }| {
         costs::Controller::new(shared.clone(), costs, health, own_pod(&options), cost_writes)
     });
-    let responding = config.holds().then(|| eviction_requests_controller(&watches, &shared, &rule_health, &resources));
+    let responding =
+        config.holds_evictions().then(|| eviction_requests_controller(&watches, &shared, &rule_health, &resources));
     let requests = responding.as_ref().map(|responding| responding.evictions.clone());
-    let probe = config.probes().then(|| probe_controller(&options, &config, &shared));
+    let probe = config.is_probe_enabled().then(|| probe_controller(&options, &config, &shared));
     let certificates = certificates(&options, &config, &watches, (leadership, applier, Arc::clone(&metrics)));
     let certificates = certificates.map(|keep| tasks.spawn("certificates", keep.run(terminate.clone())));
     let ranking = ranking.map(|costs| tasks.spawn("deletion costs", costs.run(terminate.clone())));
@@ -111,14 +112,14 @@ pub(crate) async fn run(
     let loops = [
         tasks.spawn("handovers", handover.run(terminate.clone())),
         tasks.spawn("busy pods", busy.run(terminate.clone())),
-        tasks.spawn("mistakes", mistakes::run(shared.clone(), config, own_pod(&options), terminate.clone())),
+        tasks.spawn("mistakes", config_check::run(shared.clone(), config, own_pod(&options), terminate.clone())),
         tasks.spawn("policies", policies::Controller { shared }.run(terminate.clone())),
     ];
     let conditions = conditions(&terminate, health, &rule_health, costs.as_ref(), requests.as_ref());
     let admin = Admin { conditions: Arc::new(conditions), metrics };
     let serving = tokio::spawn(admin::serve(admin_listener, admin, stop.clone()));
 
-    let failed = ended(&tasks, &terminate).await;
+    let failed = wait_for_shutdown(&tasks, &terminate).await;
     let optional = [certificates, ranking, responding, probing, standby].into_iter().flatten();
     for task in loops.into_iter().chain(optional).chain(plans) {
         task.await.context("a controller loop failed")?;
@@ -157,7 +158,7 @@ fn applier(
 fn busy_controller(
     options: &Options,
     shared: &Shared,
-    selects: Arc<Vec<Selects>>,
+    selects: Arc<Vec<RuleSelector>>,
     rule_health: &RuleHealth,
 ) -> busy::Controller {
     busy::Controller {
@@ -165,8 +166,8 @@ fn busy_controller(
         selects,
         rule_health: rule_health.clone(),
         own_pod: own_pod(options),
-        written: Written::default(),
-        remembered: busy::ControllerState::default(),
+        pending_writes: PendingWrites::default(),
+        state: busy::ControllerState::default(),
     }
 }
 
@@ -180,8 +181,8 @@ fn certificates(
 ) -> Option<certificates::Controller> {
     let source = match config.certs.mode {
         CertsMode::CertManager if config.certs.ca_injector => return None,
-        CertsMode::Auto => certificates::Source::Own(config.certs.secret_name.clone()),
-        CertsMode::CertManager | CertsMode::ExistingSecret => certificates::Source::files(options.certs.clone()),
+        CertsMode::Auto => certificates::CaSource::Generated(config.certs.secret_name.clone()),
+        CertsMode::CertManager | CertsMode::ExistingSecret => certificates::CaSource::files(options.certs.clone()),
     };
     Some(certificates::Controller {
         client: watches.client.clone(),
@@ -205,10 +206,10 @@ fn eviction_requests_controller(
 ) -> eviction_requests::Controller {
     eviction_requests::Controller {
         shared: shared.clone(),
-        evictions: fill_requests(watches, &shared.index, resources),
+        evictions: watch_evictions(watches, &shared.index, resources),
         rule_health: rule_health.clone(),
         live: LiveReader::new(shared.client.clone(), resources.clone()),
-        written: Written::default(),
+        pending_writes: PendingWrites::default(),
     }
 }
 
@@ -222,8 +223,8 @@ fn probe_controller(options: &Options, config: &Config, shared: &Shared) -> prob
         leadership: Arc::clone(&shared.leadership),
         applier: Arc::clone(&shared.applier),
         metrics: Arc::clone(&shared.metrics),
-        memory: Memory::default(),
-        unread: None,
+        memory: ProbeHistory::default(),
+        last_config_error: None,
     }
 }
 
@@ -253,7 +254,7 @@ fn own_pod(options: &Options) -> OwnPod {
 }
 
 /// Waits for a shutdown signal or a task failure. Returns the name of the failed task, if any.
-async fn ended(tasks: &Tasks, terminate: &CancellationToken) -> Option<&'static str> {
+async fn wait_for_shutdown(tasks: &Tasks, terminate: &CancellationToken) -> Option<&'static str> {
     let failed = tokio::select! {
         () = terminate.cancelled() => None,
         task = tasks.failed() => Some(task),

@@ -13,14 +13,16 @@ use tokio_util::sync::CancellationToken;
 
 use super::Options;
 use super::admin::Condition;
-use belay_api::config::{Config, Selects};
-use belay_cluster::cache::costs::Costs;
+use belay_api::config::{Config, RuleSelector};
+use belay_cluster::cache::costs::DeletionCostCache;
 use belay_cluster::cache::index::{Index, WorkloadKey};
 use belay_cluster::client;
 use belay_cluster::clock::Clock;
-use belay_cluster::fill::{Purpose, fill, fill_busy, fill_costs, fill_planned};
 use belay_cluster::metrics::Metrics;
-use belay_cluster::project::cost::LeftOut;
+use belay_cluster::populate::{
+    WatchNeeds, start_watches, watch_busy_inputs, watch_consolidation_plan, watch_cost_inputs,
+};
+use belay_cluster::project::cost::CostExclusions;
 use belay_cluster::settings::{self, Settings};
 use belay_cluster::tasks::Tasks;
 use belay_cluster::watch::discovery::Resources;
@@ -31,7 +33,7 @@ pub(super) struct Process {
     pub(super) client: Client,
     pub(super) config: Config,
     /// The selector of each busy rule.
-    pub(super) selects: Arc<Vec<Selects>>,
+    pub(super) selects: Arc<Vec<RuleSelector>>,
     /// The third-party kinds that the API server serves.
     pub(super) resources: Resources,
     pub(super) settings: Arc<ArcSwap<Settings>>,
@@ -53,20 +55,20 @@ pub(super) struct Process {
 /// The deletion cost cache and the health of its watches.
 #[derive(Clone)]
 pub(super) struct CostCache {
-    pub(super) costs: Costs,
+    pub(super) costs: DeletionCostCache,
     pub(super) health: Vec<Health>,
-    pub(super) left_out: LeftOut,
+    pub(super) left_out: CostExclusions,
 }
 
 /// The configuration that a server starts with, and its busy rules.
-pub(super) struct Prepared {
+pub(super) struct StartupConfig {
     config: Config,
-    selects: Arc<Vec<Selects>>,
+    selects: Arc<Vec<RuleSelector>>,
     /// The rules, for the cache.
     pub(super) rules: Vec<Rule>,
 }
 
-impl Prepared {
+impl StartupConfig {
     /// Reads the configuration file.
     pub(super) fn load(options: &Options) -> anyhow::Result<Self> {
         let config = Config::load(&options.config).context("failed to load --config (BELAY_CONFIG)")?;
@@ -77,7 +79,7 @@ impl Prepared {
     /// Returns an empty cluster model for deletion costs, or `None` if they are disabled.
     pub(super) fn cluster(&self) -> Option<Cluster> {
         let costs = &self.config.deletion_cost;
-        costs.enabled.then(|| Cluster::new(costs.options(), costs.stand_down()))
+        costs.enabled.then(|| Cluster::new(costs.options(), costs.initial_pause()))
     }
 }
 
@@ -86,41 +88,45 @@ impl Process {
     /// `lists`.
     pub(super) async fn start(
         options: &Options,
-        prepared: Prepared,
+        prepared: StartupConfig,
         index: Index,
         cluster: Option<Cluster>,
         background: Handle,
         lists: Option<Handle>,
     ) -> anyhow::Result<Self> {
-        let Prepared { config, selects, .. } = prepared;
-        let index = index.controlled_by(WorkloadKey::of_controller(&config, &options.namespace));
+        let StartupConfig { config, selects, .. } = prepared;
+        let index = index.with_controller(WorkloadKey::for_controller(&config, &options.namespace));
         let client = client::connect().await?;
-        let settings = Arc::new(ArcSwap::from_pointee(Settings::of(&config, &options.namespace)));
+        let settings = Arc::new(ArcSwap::from_pointee(Settings::from_config(&config, &options.namespace)));
         let stop = CancellationToken::new();
         let terminate = on_signal().context("failed to install signal handlers")?;
         let metrics = Arc::new(Metrics::default());
-        let tasks = Tasks::new(terminate.clone()).on(background, lists);
+        let tasks = Tasks::new(terminate.clone()).with_runtimes(background, lists);
         let watches =
             Watches { client: client.clone(), tasks: tasks.clone(), metrics: metrics.clone(), stop: stop.clone() };
         let resources = Resources::default();
         let rules = config.rules(&options.namespace);
-        let costs = cluster.map(Costs::new);
-        let purpose = Purpose::of(&config, costs.clone(), LeftOut::of(rules.clone(), &selects, index.rules()));
+        let costs = cluster.map(DeletionCostCache::new);
+        let purpose = WatchNeeds::from_config(
+            &config,
+            costs.clone(),
+            CostExclusions::new(rules.clone(), &selects, index.rules()),
+        );
         index.set_signals(&settings.load().signals, Clock::wall());
-        let reading = fill(&watches, &index, &resources, &purpose);
+        let reading = start_watches(&watches, &index, &resources, &purpose);
         let health = reading.holds;
         let costs = costs.map(|costs| {
-            let besides = fill_costs(&watches, &resources, &costs);
+            let besides = watch_cost_inputs(&watches, &resources, &costs);
             let has_plans = config.consolidation.mode != belay_api::config::ConsolidationMode::Off;
-            let planned = has_plans.then(|| fill_planned(&watches, &resources, &costs));
+            let planned = has_plans.then(|| watch_consolidation_plan(&watches, &resources, &costs));
             let health = reading.costs.into_iter().chain(besides).chain(planned).collect();
-            CostCache { costs, health, left_out: purpose.left_out }
+            CostCache { costs, health, left_out: purpose.exclusions }
         });
-        let rule_health = fill_busy(&watches, &index, &resources, &selects, &rules);
+        let rule_health = watch_busy_inputs(&watches, &index, &resources, &selects, &rules);
         let (touched, in_force) = (index.clone(), Arc::clone(&settings));
         tasks.spawn(
             "configuration",
-            settings::follow(
+            settings::reload_on_change(
                 options.config.clone(),
                 config.clone(),
                 options.namespace.clone(),

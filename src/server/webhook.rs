@@ -14,24 +14,24 @@ use webhook_certs::{CertResolver, Jitter, LeafRequest};
 
 use super::Options;
 use super::admin::{self, Admin};
-use super::process::{Prepared, Process, conditions, identity};
+use super::process::{Process, StartupConfig, conditions, identity};
 use belay_api::config::{Certs, CertsMode};
 use belay_cluster::cache::index::Index;
 use belay_cluster::cache::trust::Trust;
 use belay_cluster::client;
-use belay_cluster::fill::detect_eviction_requests;
 use belay_cluster::live::pods::LiveReader;
+use belay_cluster::populate::detect_eviction_requests;
 use belay_cluster::tasks::lower_thread_priority;
 use belay_cluster::watch::{self, Health};
-use belay_webhook::bindings::BindTime;
+use belay_webhook::bindings::BindingState;
 use belay_webhook::leaf::{ServingLeaf, Source};
 use belay_webhook::recorder::Recorder;
-use belay_webhook::{Handlers, router, runtime, server_options, unserved};
+use belay_webhook::{Handlers, fail_open, router, runtime, server_options};
 use webhook_server::{Server, Telemetry};
 
 /// How long to wait for the caches before serving. It is several times the list duration of a large cluster, but short
 /// compared with an API server outage, after which all clients reconnect concurrently.
-const FILLING: Duration = Duration::from_secs(10);
+const CACHE_SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Number of threads in each of the background and list runtimes. With two, a long list does not block the other tasks.
 const BACKGROUND_THREADS: usize = 2;
@@ -63,7 +63,7 @@ pub(crate) fn run(options: &Options, listen: SocketAddr) -> anyhow::Result<()> {
 }
 
 async fn serve(options: &Options, listen: SocketAddr, background: Handle, lists: Handle) -> anyhow::Result<()> {
-    let mut prepared = Prepared::load(options)?;
+    let mut prepared = StartupConfig::load(options)?;
     let index = Index::new(std::mem::take(&mut prepared.rules));
     let cluster = prepared.cluster().map(Cluster::only_ranks);
     let process = Process::start(options, prepared, index, cluster, background, Some(lists)).await?;
@@ -91,11 +91,11 @@ async fn serve(options: &Options, listen: SocketAddr, background: Handle, lists:
         stop,
     } = process;
 
-    let requests = config.holds().then(|| detect_eviction_requests(&watches, &resources));
+    let requests = config.holds_evictions().then(|| detect_eviction_requests(&watches, &resources));
     let trust = Trust::watch(&watches, &options.namespace, &config);
     let resolver = CertResolver::new();
     let source = source(&config.certs, options);
-    let leaf = ServingLeaf::keep(trust, source, Arc::clone(&resolver), Arc::clone(&metrics), &tasks, stop.clone());
+    let leaf = ServingLeaf::spawn(trust, source, Arc::clone(&resolver), Arc::clone(&metrics), &tasks, stop.clone());
     let tls = resolver.server_config().context("cannot set up TLS")?;
 
     let recorder = Recorder::start(&client, config.writes_per_second, Arc::clone(&metrics), &tasks, &stop);
@@ -103,7 +103,7 @@ async fn serve(options: &Options, listen: SocketAddr, background: Handle, lists:
         health: health.clone(),
         rule_health: rule_health.clone(),
         selects,
-        bind_time: costs.clone().map(|filled| BindTime::new(filled.costs, filled.health, filled.left_out)),
+        bindings: costs.clone().map(|filled| BindingState::new(filled.costs, filled.health, filled.left_out)),
         live: Some(live),
         resources,
         replica: identity(options.pod_name.as_deref()),
@@ -134,10 +134,15 @@ async fn serve(options: &Options, listen: SocketAddr, background: Handle, lists:
             task
         }
     });
-    let server = Server::https(tls, router(handlers)).options(server_options()).fallback(unserved).telemetry(telemetry);
-    filled(&settling, &terminate).await;
+    let server =
+        Server::https(tls, router(handlers)).options(server_options()).fallback(fail_open).telemetry(telemetry);
+    wait_for_caches(&settling, &terminate).await;
     let drained = server.serve(listener, terminate).await;
-    tracing::info!(cut_connections = drained.cut_connections, cut_requests = drained.cut_requests, "stopped serving");
+    tracing::info!(
+        cut_connections = drained.aborted_connections,
+        cut_requests = drained.aborted_requests,
+        "stopped serving"
+    );
     stop.cancel();
     serving.await.context("the admin server failed")?.context("the admin server failed")?;
     match failing.now_or_never() {
@@ -152,9 +157,9 @@ async fn serve(options: &Options, listen: SocketAddr, background: Handle, lists:
 /// then, connections wait in the listener's backlog, and the API server's timeout is longer than a list takes. A
 /// replica that cannot sync starts anyway and allows evictions with a warning. Otherwise every eviction would wait for
 /// that timeout.
-async fn filled(settling: &[Health], terminate: &CancellationToken) {
-    if tokio::time::timeout(FILLING, watch::settled(settling.iter(), terminate)).await.is_err() {
-        tracing::warn!(after = ?FILLING, "serving before caches have synced; evictions are allowed until they sync");
+async fn wait_for_caches(settling: &[Health], terminate: &CancellationToken) {
+    if tokio::time::timeout(CACHE_SYNC_TIMEOUT, watch::settled(settling.iter(), terminate)).await.is_err() {
+        tracing::warn!(after = ?CACHE_SYNC_TIMEOUT, "serving before caches have synced; evictions are allowed until they sync");
     }
 }
 
@@ -164,7 +169,7 @@ fn source(certs: &Certs, options: &Options) -> Source {
         CertsMode::Auto => Source::Own(LeafRequest {
             dns_names: certs.dns_names.clone(),
             ips: Vec::new(),
-            jitter: options.pod_name.as_deref().map_or(Jitter::NONE, Jitter::of),
+            jitter: options.pod_name.as_deref().map_or(Jitter::NONE, Jitter::from_name),
         }),
         CertsMode::CertManager | CertsMode::ExistingSecret => {
             Source::Files(options.certs.clone(), certs.dns_names.clone())

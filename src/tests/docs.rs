@@ -205,7 +205,7 @@ fn node_removal_table_matches_signals() {
     const PAGE: &str = "docs/concepts/node-removal.md";
     let page = read(PAGE);
     for signal in SIGNALS {
-        let key = match signal.place {
+        let key = match signal.kind {
             SignalKind::Taint => format!("`{}`", signal.key),
             SignalKind::Condition => format!("condition `{}`", signal.key),
         };

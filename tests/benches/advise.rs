@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{bail, ensure};
 use belay_e2e::metrics;
 use belay_e2e::node_agent::SIMULATED;
-use belay_e2e::world::{Belay, Namespace, USERS, policy, test_alone};
+use belay_e2e::world::{BELAY_USER_PREFIX, Belay, Namespace, policy, test_alone};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::Api;
@@ -22,10 +22,10 @@ use table::{Table, Times, millis};
 const NODES: usize = 500;
 const POOLS: usize = 9;
 const PODS_PER_NODE: usize = 6;
-const SOON: Duration = Duration::from_mins(3);
+const TIMEOUT: Duration = Duration::from_mins(3);
 
 /// Longer than the default interval between plans.
-const REST: Duration = Duration::from_secs(70);
+const IDLE_PERIOD: Duration = Duration::from_secs(70);
 
 /// Rounds per mode. The modes alternate, so that a change in machine speed affects both.
 const TURNS: usize = 3;
@@ -43,7 +43,7 @@ fn values(mode: &str) -> Value {
 }
 
 /// Creates half-full nodes.
-async fn fill(ns: &Namespace) -> anyhow::Result<()> {
+async fn create_nodes(ns: &Namespace) -> anyhow::Result<()> {
     let (nodes, pods) = (&Api::<Node>::all(ns.client()), &ns.api::<Pod>());
     let make = async |number: usize| {
         let (name, params) = (format!("node-{number}"), PostParams::default());
@@ -62,7 +62,7 @@ async fn fill(ns: &Namespace) -> anyhow::Result<()> {
         anyhow::Ok(())
     };
     stream::iter(0..NODES).map(make).buffer_unordered(4).try_collect::<()>().await?;
-    ns.eventually("all pods run", 3 * SOON, async || {
+    ns.eventually("all pods run", 3 * TIMEOUT, async || {
         let waiting =
             pods.list_metadata(&kube::api::ListParams::default().fields("status.phase!=Running").limit(1)).await?;
         ensure!(waiting.items.is_empty(), "some pods are not running");
@@ -76,7 +76,7 @@ async fn plans(belay: &Belay) -> anyhow::Result<f64> {
 }
 
 /// Measures the latency of held evictions in milliseconds, while a node changes twice per second.
-async fn held(ns: &Namespace, victim: &str) -> anyhow::Result<Vec<f64>> {
+async fn eviction_latencies(ns: &Namespace, victim: &str) -> anyhow::Result<Vec<f64>> {
     let (pods, nodes) = (ns.api::<Pod>(), Api::<Node>::all(ns.client()));
     let (mut times, mut ticks) = (Vec::new(), tokio::time::interval(EVICTIONS.1));
     for number in 0..EVICTIONS.0 {
@@ -100,13 +100,13 @@ async fn measure(ns: &Namespace) -> anyhow::Result<Table> {
     let (mut table, belay) = (Table::default(), ns.cluster().install_belay(values("Advise")).await?);
     ns.nodes(1).await?;
     let web = ns.web("web").create().await?;
-    web.available(SOON).await?;
+    web.available(TIMEOUT).await?;
     let victim = web.only_pod().await?;
     ns.apply(&policy("web", "readinessDeadlineSeconds: 3600")).await?;
     // The replacement pod cannot be scheduled, so the hold lasts for the whole benchmark.
     ns.cordon(&victim.node).await?;
-    fill(ns).await?;
-    ns.eventually("the plan covers all nodes", SOON, async || {
+    create_nodes(ns).await?;
+    ns.eventually("the plan covers all nodes", TIMEOUT, async || {
         let status = &ns.get("consolidationplan", "cluster").await?["status"];
         ensure!(status["exhausted"] == true && status["total"]["nodes"].as_u64() > Some(100), "{}", status["total"]);
         Ok(())
@@ -116,31 +116,33 @@ async fn measure(ns: &Namespace) -> anyhow::Result<Table> {
     let writes = || {
         anyhow::Ok(
             ns.cluster()
-                .writes_by(USERS)?
+                .writes_by(BELAY_USER_PREFIX)?
                 .iter()
                 .filter(|it| it.resource != "leases" && !it.dry_run && it.code < 300)
                 .count(),
         )
     };
     let before = writes()?;
-    tokio::time::sleep(REST).await;
-    let what =
-        format!("Advise on {NODES} idle nodes in {POOLS} pools: writes in {} s, excluding the Lease", REST.as_secs());
+    tokio::time::sleep(IDLE_PERIOD).await;
+    let what = format!(
+        "Advise on {NODES} idle nodes in {POOLS} pools: writes in {} s, excluding the Lease",
+        IDLE_PERIOD.as_secs()
+    );
     table.at_most(&what, (writes()? - before) as f64, 0.0, "writes");
 
     let (mut off, mut advise, mut planned) = (Vec::new(), Vec::new(), 0.0);
     for _ in 0..TURNS {
         for (mode, times) in [("Off", &mut off), ("Advise", &mut advise)] {
             belay.upgrade(values(mode)).await?;
-            belay.whole(SOON).await?;
-            belay.held_by_all(ns, &victim.name, SOON).await?;
-            ns.eventually("the first plan is computed", SOON, async || {
+            belay.wait_until_available(TIMEOUT).await?;
+            belay.held_by_all(ns, &victim.name, TIMEOUT).await?;
+            ns.eventually("the first plan is computed", TIMEOUT, async || {
                 ensure!(mode == "Off" || plans(&belay).await? > 0.0);
                 Ok(())
             })
             .await?;
             let before = plans(&belay).await?;
-            times.extend(held(ns, &victim.name).await?);
+            times.extend(eviction_latencies(ns, &victim.name).await?);
             planned += plans(&belay).await? - before;
         }
     }

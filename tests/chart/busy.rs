@@ -84,7 +84,7 @@ fn names(rules: &[Value]) -> Vec<&str> {
 }
 
 #[test]
-fn rules_stand_in_the_configuration_as_they_are_written() {
+fn rules_are_rendered_unchanged() {
     let mut odd = matrix::plain_rule();
     odd["name"] = json!("odd");
     odd["podSelector"] = json!({ "matchLabels": { "a": "on", "b": "1e3", "c": "", "d": "null" } });
@@ -101,7 +101,7 @@ fn rules_stand_in_the_configuration_as_they_are_written() {
 }
 
 #[test]
-fn while_they_are_off_nothing_of_them_is_rendered() {
+fn disabled_busy_hints_render_nothing() {
     let off = json!({ "busyHints": { "rules": [matrix::runner_rule()], "presets": ["one"] } });
     let objects = Objects::render(&off);
     assert_eq!(objects.config(), Objects::render(&json!({})).config());
@@ -109,7 +109,7 @@ fn while_they_are_off_nothing_of_them_is_rendered() {
 }
 
 #[test]
-fn each_rule_has_an_entry_for_just_the_pods_that_it_selects() {
+fn each_rule_has_a_webhook_entry_with_its_selector() {
     let objects = Objects::render(&matrix::busy_alone());
     let entries = objects.get("MutatingWebhookConfiguration", "belay")["webhooks"].as_array().expect("entries");
     let entry = |rule: &Value, namespaces: Value| {
@@ -158,7 +158,7 @@ fn entries_follow_the_settings_of_pod_creation() {
 }
 
 #[test]
-fn evictions_are_asked_about_whichever_capability_holds_them() {
+fn busy_hints_use_the_same_eviction_webhook() {
     let alone = Objects::render(&matrix::busy_alone());
     let hold = Objects::render(&json!({}));
     let entries = |objects: &Objects| objects.get("ValidatingWebhookConfiguration", "belay")["webhooks"].clone();
@@ -166,9 +166,9 @@ fn evictions_are_asked_about_whichever_capability_holds_them() {
 }
 
 #[test]
-fn the_users_rules_come_before_those_of_the_presets_in_the_order_of_the_values() {
+fn custom_rules_precede_presets_in_values_order() {
     let values = busy(&json!({ "presets": ["two", "one"], "rules": [matrix::plain_rule(), matrix::runner_rule()] }));
-    let objects = Objects::render_of(&WITH_PRESETS, &values);
+    let objects = Objects::render_from(&WITH_PRESETS, &values);
     let rules = rules(&objects);
     assert_eq!(names(&rules), ["plain", "runner", "two-a", "two-b", "one"]);
     let preset: Value = chart::parse(PRESETS[0].1).remove(0);
@@ -178,12 +178,12 @@ fn the_users_rules_come_before_those_of_the_presets_in_the_order_of_the_values()
     let entries = entries.iter().filter_map(|entry| entry["name"].as_str()?.strip_suffix(".busy.belay.dev"));
     assert_eq!(entries.collect::<Vec<_>>(), names(&rules));
     let owners = "apiGroups: [\"example.com\"]\n    resources: [\"workers\"]";
-    let manifest = chart::template_of(&WITH_PRESETS, &values, &[]).expect("it was rendered before");
+    let manifest = chart::template_from(&WITH_PRESETS, &values, &[]).expect("it was rendered before");
     assert_eq!(manifest.matches(owners).count(), 3, "read by both components, deleted by one");
 }
 
 #[test]
-fn overrides_change_single_keys_of_every_rule_of_their_preset() {
+fn overrides_merge_into_every_rule_of_a_preset() {
     let overrides = json!({
         "one": {
             "namespaces": [],
@@ -195,7 +195,7 @@ fn overrides_change_single_keys_of_every_rule_of_their_preset() {
         "two": { "namespaces": ["c"], "startupGrace": "1m", "idleDebounce": "0s", "eviction": { "busy": "Allow" } },
     });
     let values = busy(&json!({ "presets": ["one", "two"], "presetOverrides": overrides }));
-    let rules = rules(&Objects::render_of(&WITH_PRESETS, &values));
+    let rules = rules(&Objects::render_from(&WITH_PRESETS, &values));
 
     let mut one = chart::parse(PRESETS[0].1).remove(0)[0].take();
     one["namespaces"] = json!([]);
@@ -229,7 +229,7 @@ pub(crate) fn presets() -> Vec<String> {
 }
 
 #[test]
-fn a_preset_is_the_same_as_its_rules_written_out() {
+fn preset_equals_its_rules_passed_as_values() {
     let known = ["agones", "arc", "argo-workflows", "buildkite", "gitlab-runner", "tekton"];
     assert_eq!(presets(), known);
     for preset in known {

@@ -10,7 +10,7 @@ fn cert_manager(more: &Value) -> Value {
 }
 
 /// Returns a component's certificate volume, and asserts that `BELAY_CERTS` matches its mount path.
-fn mounted(objects: &Objects, component: &str) -> Value {
+fn certificate_volume(objects: &Objects, component: &str) -> Value {
     let pod = &objects.get("Deployment", &format!("belay-{component}"))["spec"]["template"]["spec"];
     let named = |list: &Value, name: &str| -> Value {
         let mut found = list.as_array().into_iter().flatten().filter(|one| one["name"] == name);
@@ -32,7 +32,7 @@ fn annotation(objects: &Objects, kind: &str) -> Value {
 const CONFIGURATIONS: [&str; 2] = ["ValidatingWebhookConfiguration", "MutatingWebhookConfiguration"];
 
 #[test]
-fn each_mode_mounts_what_it_needs_and_says_who_writes_what_is_trusted() {
+fn each_mode_sets_its_volumes_and_ca_bundle_writer() {
     let only_ca =
         |name: &str| json!({ "secretName": name, "optional": true, "items": [{ "key": "ca.crt", "path": "ca.crt" }] });
     let tls = "belay-webhook-tls";
@@ -50,8 +50,8 @@ fn each_mode_mounts_what_it_needs_and_says_who_writes_what_is_trusted() {
     ];
     for (values, webhook, controller, mut certs) in cases {
         let objects = Objects::render(&values);
-        assert_eq!(mounted(&objects, "webhook"), webhook, "{values}");
-        assert_eq!(mounted(&objects, "controller"), controller, "{values}");
+        assert_eq!(certificate_volume(&objects, "webhook"), webhook, "{values}");
+        assert_eq!(certificate_volume(&objects, "controller"), controller, "{values}");
         let names = if certs["mode"] == "auto" { 3 } else { 1 };
         certs["dnsNames"] = json!(crate::chart::DNS_NAMES[..names]);
         assert_eq!(objects.config()["certs"], certs, "{values}");
@@ -63,7 +63,7 @@ fn each_mode_mounts_what_it_needs_and_says_who_writes_what_is_trusted() {
 }
 
 #[test]
-fn cert_manager_issues_from_an_authority_of_the_chart_or_from_the_issuer_that_is_named() {
+fn cert_manager_uses_the_chart_ca_or_the_given_issuer() {
     let objects = Objects::render(&cert_manager(&json!({})));
     let spec = |kind: &str, name: &str| objects.get(kind, name)["spec"].clone();
     assert_eq!(spec("Issuer", "belay-webhook-self-signed"), json!({ "selfSigned": {} }));
@@ -85,7 +85,7 @@ fn cert_manager_issues_from_an_authority_of_the_chart_or_from_the_issuer_that_is
 }
 
 #[test]
-fn other_annotations_of_the_configurations_stay_beside_the_injectors() {
+fn injector_annotation_is_merged_with_custom_annotations() {
     let mut values = cert_manager(&json!({}));
     values["admission"]["annotations"] = json!({ "admissions.enforcer/disabled": "true" });
     let objects = Objects::render(&values);
@@ -97,7 +97,7 @@ fn other_annotations_of_the_configurations_stay_beside_the_injectors() {
 }
 
 #[test]
-fn without_any_capability_no_certificate_is_asked_for() {
+fn no_certificate_is_requested_without_a_capability() {
     let mut values = cert_manager(&json!({}));
     values["evictionHold"] = json!({ "enabled": false });
     let names = Objects::render(&values).names();
@@ -105,7 +105,7 @@ fn without_any_capability_no_certificate_is_asked_for() {
 }
 
 #[test]
-fn modes_that_contradict_other_values_are_refused_with_the_way_out() {
+fn conflicting_certificate_values_are_rejected_with_a_fix() {
     let mode = |certs: Value| json!({ "certs": certs });
     let inject = json!({ "annotations": { "cert-manager.io/inject-ca-from": "a/b" } });
     for (values, parts) in [

@@ -60,11 +60,11 @@ pub(crate) fn helm(arguments: &[&str], values: &Value) -> Output {
 
 /// Renders the Helm release `belay` and returns the manifest, or Helm's error.
 pub(crate) fn template(values: &Value, more: &[&str]) -> Result<String, String> {
-    template_of(&folder(), values, more)
+    template_from(&folder(), values, more)
 }
 
 /// Renders the chart in the given directory, like [`template`].
-pub(crate) fn template_of(chart: &Path, values: &Value, more: &[&str]) -> Result<String, String> {
+pub(crate) fn template_from(chart: &Path, values: &Value, more: &[&str]) -> Result<String, String> {
     // A first install requires an image registry.
     let mut all = json!({"image": {"registry": REGISTRY}});
     for (key, value) in values.as_object().into_iter().flatten() {
@@ -102,16 +102,16 @@ pub(crate) struct Objects(Vec<Value>);
 impl Objects {
     /// Renders the release `belay` with `values`.
     pub(crate) fn render(values: &Value) -> Self {
-        Self::render_of(&folder(), values)
+        Self::render_from(&folder(), values)
     }
 
     /// Renders the chart in the given directory.
-    pub(crate) fn render_of(chart: &Path, values: &Value) -> Self {
-        Self(parse(&template_of(chart, values, &[]).unwrap_or_else(|error| panic!("{values}: {error}"))))
+    pub(crate) fn render_from(chart: &Path, values: &Value) -> Self {
+        Self(parse(&template_from(chart, values, &[]).unwrap_or_else(|error| panic!("{values}: {error}"))))
     }
 
     /// Wraps objects that are already rendered.
-    pub(crate) fn of(objects: Vec<Value>) -> Self {
+    pub(crate) fn new(objects: Vec<Value>) -> Self {
         Self(objects)
     }
 
@@ -131,7 +131,7 @@ impl Objects {
     }
 
     /// Returns all webhook entries except the self-probe entry.
-    pub(crate) fn webhooks_of_others(&self) -> Vec<&Value> {
+    pub(crate) fn webhooks_without_canary(&self) -> Vec<&Value> {
         let mut entries = self.webhooks();
         entries.retain(|entry| entry["name"] != CANARY);
         entries

@@ -52,7 +52,7 @@ fn with_cleanup(mut values: Value, cleanup: Value) -> Value {
 }
 
 #[test]
-fn what_was_written_is_taken_off_before_an_uninstallation_and_what_was_switched_off_after_an_upgrade() {
+fn jobs_run_before_uninstall_and_after_upgrade() {
     for (_, values) in matrix::combinations() {
         let jobs = jobs(&values);
         assert_jobs(&values, &jobs);
@@ -64,7 +64,7 @@ fn what_was_written_is_taken_off_before_an_uninstallation_and_what_was_switched_
 }
 
 #[test]
-fn all_it_needs_is_made_before_it_and_goes_with_it() {
+fn hook_dependencies_are_created_first_and_deleted_after() {
     let weight = |object: &Value| -> i64 {
         let weight = object["metadata"]["annotations"]["helm.sh/hook-weight"].as_str().expect("a weight is text");
         weight.parse().expect("a weight is a number")
@@ -87,7 +87,7 @@ fn all_it_needs_is_made_before_it_and_goes_with_it() {
 }
 
 #[test]
-fn each_job_runs_once_under_an_account_of_its_own() {
+fn each_job_runs_once_with_a_dedicated_service_account() {
     for (name, values) in matrix::combinations() {
         let objects = Objects::render(&values);
         for job in objects.of_kind("Job") {
@@ -115,7 +115,7 @@ fn each_job_runs_once_under_an_account_of_its_own() {
 }
 
 #[test]
-fn the_names_it_is_given_are_those_of_the_release() {
+fn job_environment_uses_the_release_object_names() {
     let mut values = matrix::busy_alone();
     values["fullnameOverride"] = json!("rope");
     let objects = Objects::render(&values);
@@ -130,7 +130,7 @@ fn the_names_it_is_given_are_those_of_the_release() {
 }
 
 #[test]
-fn its_pod_is_made_and_placed_like_the_controllers() {
+fn job_pod_inherits_the_controller_settings() {
     for case in matrix::cases() {
         let objects = Objects::render(&case.values);
         if objects.of_kind("Deployment").count() == 0 {
@@ -161,20 +161,20 @@ fn its_pod_is_made_and_placed_like_the_controllers() {
 }
 
 #[test]
-fn no_other_component_takes_its_pod_for_one_of_its_own() {
+fn job_pod_matches_no_component_selector() {
     let mut two_jobs = matrix::cost_alone();
     two_jobs["networkPolicy"] = json!({ "enabled": true });
     for (values, jobs) in [(matrix::everything(), &["cleanup"][..]), (two_jobs, &["cleanup", "leftovers"])] {
         let objects = Objects::render(&values);
         for job in jobs {
             let name = format!("belay-{job}");
-            assert_stands_alone(&objects, &name, &objects.get("Job", &name)["spec"]["template"]);
+            assert_only_own_policy_selects(&objects, &name, &objects.get("Job", &name)["spec"]["template"]);
         }
     }
 }
 
 /// Asserts that only the hook's own NetworkPolicy selects the pod with this template.
-pub(crate) fn assert_stands_alone(objects: &Objects, job: &str, template: &Value) {
+pub(crate) fn assert_only_own_policy_selects(objects: &Objects, job: &str, template: &Value) {
     let labels = &template["metadata"]["labels"];
     let finds = |selector: &Value| {
         let wanted = selector.as_object().expect("a selector");

@@ -13,7 +13,7 @@ fn entry(objects: &Objects) -> Option<Value> {
 }
 
 #[test]
-fn their_values_stand_in_the_configuration_while_they_are_on() {
+fn values_appear_in_the_configuration_when_enabled() {
     let config = Objects::render(&matrix::cost_alone()).config();
     let defaults = json!({
         "enabled": true,
@@ -30,7 +30,7 @@ fn their_values_stand_in_the_configuration_while_they_are_on() {
 }
 
 #[test]
-fn while_they_are_off_nothing_of_them_is_rendered() {
+fn disabled_deletion_costs_render_nothing() {
     let mut off = matrix::everything()["deletionCost"].clone();
     off["enabled"] = json!(false);
     let values = json!({ "deletionCost": off, "admission": { "binding": { "timeoutSeconds": 5 } } });
@@ -39,7 +39,7 @@ fn while_they_are_off_nothing_of_them_is_rendered() {
 }
 
 #[test]
-fn bindings_are_asked_about_while_they_are_on_and_only_then() {
+fn binding_webhook_exists_only_when_enabled() {
     let service = json!({ "name": "belay-webhook", "namespace": NAMESPACE, "path": "/mutate/bindings", "port": 443 });
     let expected = json!({
         "name": ENTRY,
@@ -73,7 +73,7 @@ fn bindings_are_asked_about_while_they_are_on_and_only_then() {
 }
 
 #[test]
-fn the_entry_follows_the_settings_of_bindings_and_the_common_selector() {
+fn binding_webhook_uses_its_settings_and_shared_selector() {
     let found = entry(&Objects::render(&matrix::everything())).expect("it is on");
     assert_eq!(found["failurePolicy"], "Fail");
     assert_eq!(found["timeoutSeconds"], 4);
@@ -81,7 +81,7 @@ fn the_entry_follows_the_settings_of_bindings_and_the_common_selector() {
 }
 
 #[test]
-fn both_components_are_told_which_pod_they_are() {
+fn both_components_get_their_pod_identity() {
     let objects = Objects::render(&json!({}));
     for deployment in ["belay-webhook", "belay-controller"] {
         let container = &objects.get("Deployment", deployment)["spec"]["template"]["spec"]["containers"][0];

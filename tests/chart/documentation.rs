@@ -138,7 +138,7 @@ struct Schema<'a> {
 }
 
 impl<'a> Schema<'a> {
-    fn referred(&self) -> &'a Value {
+    fn resolved(&self) -> &'a Value {
         match self.here["$ref"].as_str().and_then(|reference| reference.strip_prefix('#')) {
             Some(pointer) => self.root.pointer(pointer).unwrap_or_else(|| panic!("{pointer} is not in the schema")),
             None => self.here,
@@ -146,24 +146,24 @@ impl<'a> Schema<'a> {
     }
 
     fn property(&self, key: &str) -> Option<Self> {
-        let here = self.referred()["properties"].get(key)?;
+        let here = self.resolved()["properties"].get(key)?;
         Some(Self { root: self.root, here })
     }
 
     fn has_description(&self) -> bool {
-        self.here["description"].is_string() || self.referred()["description"].is_string()
+        self.here["description"].is_string() || self.resolved()["description"].is_string()
     }
 }
 
 #[test]
-fn the_schema_knows_every_value_and_no_other() {
+fn schema_has_exactly_the_keys_of_the_values() {
     fn check(schema: &Schema<'_>, value: &Value, path: &str, documented: &[String]) {
         assert!(path.is_empty() || schema.has_description(), "{path} has no description in the schema");
         if documented.iter().any(|row| row == path) {
             return;
         }
-        assert_eq!(schema.referred()["additionalProperties"], false, "`{path}` is open in the schema");
-        let known = schema.referred()["properties"].as_object().unwrap_or_else(|| panic!("{path} has no properties"));
+        assert_eq!(schema.resolved()["additionalProperties"], false, "`{path}` is open in the schema");
+        let known = schema.resolved()["properties"].as_object().unwrap_or_else(|| panic!("{path} has no properties"));
         let values = value.as_object().unwrap_or_else(|| panic!("{path} is not an object"));
         for key in known.keys() {
             let allowed = path.is_empty() && FOR_PARENT_CHARTS.contains(&key.as_str());

@@ -17,7 +17,7 @@ const NONE: [&str; 7] = [
 ];
 
 /// Returns values that enable enough features for nearly every template to be rendered.
-fn switched_on() -> Value {
+fn most_features_enabled() -> Value {
     let on = json!({"enabled": true});
     json!({"image": {"registry": "registry.example.com"}, "deletionCost": on, "admissionPolicy": on, "podMonitor": on,
         "prometheusRule": on, "dashboard": on, "networkPolicy": on, "busyHints": {"enabled": true, "presets": ["arc"]}})
@@ -36,7 +36,7 @@ fn keys() -> Vec<(String, Value)> {
 }
 
 fn with(path: &str, value: &Value) -> Value {
-    let mut values = switched_on();
+    let mut values = most_features_enabled();
     *path.split('.').fold(&mut values, |section, key| &mut section[key]) = value.clone();
     values
 }
@@ -48,7 +48,7 @@ fn render(values: &Value) -> Result<String, String> {
 
 /// Checks each key with each of these empty values, in two threads.
 fn try_each(empty: &[Value]) {
-    let (base, keys) = (switched_on(), keys());
+    let (base, keys) = (most_features_enabled(), keys());
     let plain = render(&base);
     let check = |(path, default): &(String, Value)| {
         let is_set = path.split('.').try_fold(&base, |section, key| section.get(key)).is_some();
@@ -85,7 +85,7 @@ fn try_each(empty: &[Value]) {
 }
 
 #[test]
-fn the_defaults_that_templates_read_are_those_of_the_values() {
+fn defaults_json_matches_values_yaml() {
     let json = serde_json::to_string_pretty(&chart::read_yaml("values.yaml")).expect("it was read as JSON");
     chart::assert_generated(&chart::folder().join("files/defaults.json"), &format!("{json}\n"));
 }
@@ -97,7 +97,7 @@ fn each_key_without_a_value_is_its_default() {
 }
 
 #[test]
-fn each_key_with_an_empty_text_or_section_is_its_default_or_refused_by_its_name() {
+fn empty_string_or_map_is_the_default_or_rejected() {
     try_each(&[json!(""), json!({})]);
 }
 
@@ -111,7 +111,7 @@ fn an_empty_failure_policy_fails_open() {
 }
 
 #[test]
-fn what_meant_none_goes_on_meaning_that() {
+fn empty_optional_pod_settings_mean_none() {
     let webhook = json!({"priorityClassName": "", "topologySpreadConstraints": [], "resources": {"limits": null}});
     let controller =
         json!({"priorityClassName": null, "topologySpreadConstraints": null, "resources": null, "nodeSelector": null});

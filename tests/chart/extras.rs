@@ -6,7 +6,7 @@ use crate::chart::{self, Objects};
 use crate::matrix;
 
 #[test]
-fn an_image_that_cannot_exist_or_is_not_ours_and_a_level_that_is_none_are_refused() {
+fn invalid_image_or_log_level_is_rejected() {
     let image = |registry: &str, repository: &str| json!({"image": {"registry": registry, "repository": repository}});
     let level = |level: &str| json!({"image": {"pullPolicy": "Never"}, "logLevel": level});
     for (values, is_upgrade, refused_by) in [
@@ -37,7 +37,7 @@ fn an_image_that_cannot_exist_or_is_not_ours_and_a_level_that_is_none_are_refuse
 }
 
 #[test]
-fn placement_is_set_once_for_all_pods_and_a_components_own_has_the_last_word() {
+fn component_scheduling_values_override_global_ones() {
     let nodes = |pool: &str| {
         let term = json!({"matchExpressions": [{"key": "pool", "operator": "In", "values": [pool]}]});
         json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}})
@@ -57,7 +57,7 @@ fn placement_is_set_once_for_all_pods_and_a_components_own_has_the_last_word() {
 }
 
 #[test]
-fn further_objects_stay_text() {
+fn extra_objects_are_not_templated() {
     let object =
         json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "own"}, "data": {"a": "{{ fail 1 }}"}});
     assert_eq!(*Objects::render(&json!({"extraObjects": [object]})).get("ConfigMap", "own"), object);
@@ -71,7 +71,7 @@ fn hook_pods(values: &Value) -> Vec<String> {
 }
 
 #[test]
-fn a_hook_whose_pod_changes_has_another_name_and_only_then() {
+fn hook_name_changes_only_with_its_pod_spec() {
     let with = |key: &str, value: Value| {
         let mut values = matrix::busy_alone();
         values[key] = value;

@@ -66,7 +66,7 @@ async fn objects(ns: &Namespace) -> anyhow::Result<BTreeMap<String, Value>> {
 }
 
 /// Waits until the Kubernetes controllers have written the initial status of each object.
-async fn settled(ns: &Namespace) -> anyhow::Result<()> {
+async fn wait_for_status(ns: &Namespace) -> anyhow::Result<()> {
     let observed = async || {
         for object in items(ns, &["deployments,poddisruptionbudgets"]).await? {
             let observed = &object["status"]["observedGeneration"];
@@ -116,7 +116,7 @@ fn differences(before: &BTreeMap<String, Value>, after: &BTreeMap<String, Value>
 
 /// Checks that upgrades add and remove webhook entries as rules and capabilities change, even after the controller has
 /// set a `caBundle` in them.
-async fn entries_follow_the_values(ns: &Namespace, how: &str) -> anyhow::Result<()> {
+async fn check_entries_follow_values(ns: &Namespace, how: &str) -> anyhow::Result<()> {
     let entries = async || {
         let configuration = ns.get("mutatingwebhookconfiguration", "belay").await?;
         let entries = configuration["webhooks"].as_array().cloned().unwrap_or_default();
@@ -140,7 +140,7 @@ async fn entries_follow_the_values(ns: &Namespace, how: &str) -> anyhow::Result<
         ensure!(found == expected, "{found:?} instead of {expected:?}");
         set_ca_bundles(ns).await?;
     }
-    settled(ns).await?;
+    wait_for_status(ns).await?;
     let before = objects(ns).await?;
     helm(ns, "upgrade", &values, &[how]).await?;
     let changed = differences(&before, &objects(ns).await?);
@@ -164,7 +164,7 @@ fn upgrades_change_nothing_and_uninstalling_leaves_only_the_crds() {
     world::test("chart", async |ns: &Namespace| {
         helm(ns, "install", &json!({}), &[]).await?;
         set_ca_bundles(ns).await?;
-        settled(ns).await?;
+        wait_for_status(ns).await?;
         let installed = objects(ns).await?;
         let mut expected = Objects::render(&json!({})).names();
         expected.retain(|name| !name.starts_with("Namespace/"));
@@ -185,7 +185,7 @@ fn upgrades_change_nothing_and_uninstalling_leaves_only_the_crds() {
         ensure!(manifests.iter().all(|manifest| *manifest == manifests[0]), "the revisions' manifests differ");
 
         for how in ["--server-side=true", "--server-side=false"] {
-            entries_follow_the_values(ns, how).await.context(how)?;
+            check_entries_follow_values(ns, how).await.context(how)?;
         }
 
         // Disabling a capability removes its objects, and enabling it restores them.
@@ -202,7 +202,7 @@ fn upgrades_change_nothing_and_uninstalling_leaves_only_the_crds() {
         ns.apply(POLICY).await?;
         ns.cluster().helm(UNINSTALL.into_iter().chain(["--namespace", ns.name()])).ok().await?;
         let left: Vec<String> = objects(ns).await?.into_keys().collect();
-        ensure!(left == KEPT, "{left:?} are left");
+        ensure!(left == KEPT_CRDS, "{left:?} are left");
         let in_namespace = items(ns, &[NAMESPACED]).await?;
         let in_namespace: Vec<String> = in_namespace.iter().map(chart::name).collect();
         ensure!(in_namespace == ["ConfigMap/kube-root-ca.crt", "ServiceAccount/default"], "{in_namespace:?} are left");
@@ -222,7 +222,7 @@ fn upgrades_change_nothing_and_uninstalling_leaves_only_the_crds() {
 /// The arguments for uninstalling without the cleanup Job, which cannot run here.
 const UNINSTALL: [&str; 4] = ["uninstall", "belay", "--wait", "--no-hooks"];
 
-const KEPT: [&str; 3] = [
+const KEPT_CRDS: [&str; 3] = [
     "CustomResourceDefinition/consolidationplans.belay.dev",
     "CustomResourceDefinition/evictionholds.belay.dev",
     "CustomResourceDefinition/handoverpolicies.belay.dev",
@@ -240,13 +240,13 @@ spec:
 ";
 
 #[test]
-fn the_api_server_knows_every_field_that_any_option_makes() {
+fn api_server_accepts_every_rendered_field() {
     world::test("chart-fields", async |ns: &Namespace| {
         // A Pod is admitted only if its ServiceAccount exists, and a dry run does not create it.
         ns.kubectl(["create", "serviceaccount", "strict-probe"]).ok().await?;
         for definitions in [programs::cert_manager, programs::prometheus_operator] {
             let definitions = tokio::task::spawn_blocking(definitions).await;
-            ns.cluster().crds(&definitions.context("the download was interrupted")??).await?;
+            ns.cluster().install_crds(&definitions.context("the download was interrupted")??).await?;
         }
         for case in matrix::cases() {
             let mut values = case.values;
@@ -282,7 +282,7 @@ fn patches(page: &str, name: &str) -> Vec<Vec<String>> {
 }
 
 #[test]
-fn the_runbook_lets_requests_pass_at_once_and_upgrades_go_on_from_there() {
+fn runbook_patches_fail_open_and_upgrades_still_work() {
     const RELEASE: &str = "runbook";
     world::test("chart-runbook", async |ns: &Namespace| {
         let values = |policy: &str| {
@@ -352,7 +352,7 @@ fn the_runbook_lets_requests_pass_at_once_and_upgrades_go_on_from_there() {
 }
 
 #[test]
-fn a_namespace_of_the_restricted_standard_admits_the_pods() {
+fn restricted_namespace_admits_the_pods() {
     world::test("chart-restricted", async |ns: &Namespace| {
         let level = "pod-security.kubernetes.io/enforce=restricted";
         ns.cluster().kubectl(["label", "namespace", ns.name(), level]).ok().await?;

@@ -172,7 +172,7 @@ pub(crate) fn with_service_monitor(values: &Value) -> Value {
 }
 
 /// Returns `certs` values that use an existing cert-manager issuer.
-fn issued() -> Value {
+fn external_issuer() -> Value {
     json!({
         "mode": "certManager",
         "certManager": {
@@ -301,7 +301,7 @@ fn everything_but_monitoring() -> Value {
         "probe": { "interval": "2m" },
         "admission": admission(),
         "admissionPolicy": { "enabled": true, "exemptUsers": ["alice@example.com", "it's \"bob\""] },
-        "certs": issued(),
+        "certs": external_issuer(),
         "podSecurityContext": {
             "runAsNonRoot": true,
             "runAsUser": 65532,

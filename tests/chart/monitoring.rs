@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 /// The response of the helper in `tests/go/promql/main.go`.
 #[derive(Deserialize)]
-struct Answer {
+struct PromqlResponse {
     /// Errors in the rules and expressions.
     wrong: Vec<String>,
     /// The selectors of each expression, starting with those of the rules.
@@ -40,7 +40,7 @@ struct Alert {
 }
 
 /// Evaluates a rule file, expressions and scenes with Prometheus's libraries.
-fn prometheus(rules: &Value, expressions: &[String], scenes: &[Value]) -> Answer {
+fn prometheus(rules: &Value, expressions: &[String], scenes: &[Value]) -> PromqlResponse {
     let request = json!({ "rules": rules.to_string(), "expressions": expressions, "scenes": scenes });
     let program = programs::promql().expect("the program can be built");
     let mut child = process::guarded(&program)
@@ -59,24 +59,24 @@ fn prometheus(rules: &Value, expressions: &[String], scenes: &[Value]) -> Answer
 }
 
 /// The labels that the PodMonitor and the ServiceMonitor add to scraped series.
-const OF_TARGETS: &[&str] = &["namespace", "pod", "job", "instance"];
+const TARGET_LABELS: &[&str] = &["namespace", "pod", "job", "instance"];
 
 /// The labels that every target has, regardless of the scrape configuration.
-const OF_ALL_TARGETS: &[&str] = &["job", "instance"];
+const COMMON_TARGET_LABELS: &[&str] = &["job", "instance"];
 
 /// The metrics that Prometheus generates for each target.
-const OF_PROMETHEUS: &[&str] = &["up"];
+const PROMETHEUS_METRICS: &[&str] = &["up"];
 
 /// The API server metrics that the alerts and dashboard read, with their labels. Source: `k8s.io/apiserver`,
 /// `pkg/admission/metrics/metrics.go`.
-const OF_API_SERVERS: &[(&str, &[&str])] = &[
+const API_SERVER_METRICS: &[(&str, &[&str])] = &[
     ("apiserver_admission_webhook_fail_open_count", &["name", "type"]),
     ("apiserver_admission_webhook_rejection_count", &["name", "type", "operation", "error_type", "rejection_code"]),
     ("apiserver_admission_webhook_admission_duration_seconds_bucket", &["name", "type", "operation", "rejected", "le"]),
 ];
 
 /// Returns Belay's metrics and their labels from `docs/reference/metrics.md`, which is generated from the code.
-fn served() -> BTreeMap<String, BTreeSet<String>> {
+fn exported_metrics() -> BTreeMap<String, BTreeSet<String>> {
     let page = read_page("reference/metrics.md");
     let rows = page.lines().filter(|line| line.starts_with("| `belay_"));
     let served: BTreeMap<String, BTreeSet<String>> = rows
@@ -111,23 +111,23 @@ fn family(series: &str) -> (&str, bool) {
 }
 
 /// Asserts that every selector uses only metrics and labels that exist.
-fn assert_served(asked: &[Vec<Selector>]) {
-    let served = served();
+fn assert_metrics_exist(asked: &[Vec<Selector>]) {
+    let served = exported_metrics();
     for selector in asked.iter().flatten() {
         let Selector { metric, labels } = selector;
-        if OF_PROMETHEUS.contains(&metric.as_str()) {
-            assert!(labels.iter().all(|label| OF_TARGETS.contains(&label.as_str())), "{metric}: {labels:?}");
+        if PROMETHEUS_METRICS.contains(&metric.as_str()) {
+            assert!(labels.iter().all(|label| TARGET_LABELS.contains(&label.as_str())), "{metric}: {labels:?}");
             continue;
         }
         let (name, is_bucket) = family(metric);
-        let of_api_server = OF_API_SERVERS.iter().find(|(name, _)| name == metric).map(|(_, labels)| *labels);
+        let of_api_server = API_SERVER_METRICS.iter().find(|(name, _)| name == metric).map(|(_, labels)| *labels);
         let known = match (of_api_server, served.get(metric).or_else(|| served.get(name))) {
             (Some(labels), _) => labels.iter().map(|&label| label.to_owned()).collect(),
             (None, Some(labels)) => labels.clone(),
             (None, None) => panic!("{metric} is not served"),
         };
         for label in labels {
-            let of_targets = if of_api_server.is_some() { OF_ALL_TARGETS } else { OF_TARGETS };
+            let of_targets = if of_api_server.is_some() { COMMON_TARGET_LABELS } else { TARGET_LABELS };
             let of_target = of_targets.contains(&label.as_str());
             let is_bound = label == "le" && is_bucket;
             assert!(known.contains(label) || of_target || is_bound, "{metric} has no label {label}");
@@ -136,20 +136,20 @@ fn assert_served(asked: &[Vec<Selector>]) {
 }
 
 #[test]
-fn what_is_not_served_or_does_not_parse_is_noticed() {
+fn unknown_metrics_and_syntax_errors_are_detected() {
     let asked = |metric: &str, labels: &[&str]| {
         let labels = labels.iter().map(|&label| label.to_owned()).collect();
         vec![vec![Selector { metric: metric.to_owned(), labels }]]
     };
-    assert_served(&asked("belay_holds", &["phase", "namespace"]));
-    assert_served(&asked("belay_review_duration_seconds_bucket", &["path", "le"]));
+    assert_metrics_exist(&asked("belay_holds", &["phase", "namespace"]));
+    assert_metrics_exist(&asked("belay_review_duration_seconds_bucket", &["path", "le"]));
     for (metric, label) in [
         ("belay_hold", "phase"),
         ("belay_holds", "reason"),
         ("belay_holds", "le"),
         ("apiserver_admission_webhook_fail_open_count", "namespace"),
     ] {
-        let refused = std::panic::catch_unwind(|| assert_served(&asked(metric, &[label])));
+        let refused = std::panic::catch_unwind(|| assert_metrics_exist(&asked(metric, &[label])));
         assert!(refused.is_err(), "{metric} {label}");
     }
     let answer = prometheus(&json!({ "groups": [] }), &["sum by (x)".to_owned()], &[]);

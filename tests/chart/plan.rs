@@ -10,7 +10,7 @@ fn render(consolidation: &Value) -> Objects {
 }
 
 #[test]
-fn while_the_mode_is_off_however_it_is_written_nothing_of_it_is_rendered() {
+fn mode_off_renders_nothing() {
     let text = |values: &Value| chart::template(values, &[]).expect("the values are right");
     // Helm parses an unquoted `Off` as `false`.
     for mode in [json!("Off"), json!(false)] {
@@ -20,13 +20,13 @@ fn while_the_mode_is_off_however_it_is_written_nothing_of_it_is_rendered() {
 }
 
 #[test]
-fn the_values_stand_in_the_configuration_while_the_mode_is_on() {
+fn values_appear_in_the_configuration_when_enabled() {
     let on = json!({"mode": "Execute", "executeNodePools": ["on"], "instanceTypes": "types", "interval": "5s"});
     assert_eq!(render(&on).config()["consolidation"], on);
 }
 
 #[test]
-fn what_cannot_work_is_refused_by_its_key() {
+fn invalid_values_are_rejected_with_their_key() {
     for (values, key) in [
         (json!({"mode": true}), "mode"),
         (json!({"mode": "Advise", "interval": "0s"}), "interval"),
@@ -39,7 +39,7 @@ fn what_cannot_work_is_refused_by_its_key() {
 }
 
 #[test]
-fn each_mode_gives_the_controller_exactly_what_it_needs_and_the_webhook_nothing() {
+fn each_mode_adds_exact_controller_permissions() {
     let [off, advise, execute] = ["Off", "Advise", "Execute"].map(|mode| components(&render(&json!({"mode": mode}))));
     let read = [
         "persistentvolumes, events, limitranges, apps/daemonsets, policy/poddisruptionbudgets: list watch",
@@ -68,7 +68,7 @@ fn each_mode_gives_the_controller_exactly_what_it_needs_and_the_webhook_nothing(
 }
 
 #[test]
-fn pods_are_asked_for_metrics_only_in_the_namespace_that_is_named() {
+fn pod_proxy_is_granted_only_in_karpenter_namespace() {
     let objects =
         Objects::render(&json!({"consolidation": {"mode": "Advise"}, "rbac": {"karpenterNamespace": "karpenter"}}));
     let role = objects.get("Role", "belay-planner");
@@ -77,7 +77,7 @@ fn pods_are_asked_for_metrics_only_in_the_namespace_that_is_named() {
 }
 
 #[test]
-fn a_cleanup_job_may_touch_nodes_only_where_a_command_may_be_left() {
+fn cleanup_gets_node_permissions_only_after_execute() {
     let table = [
         (json!({"mode": "Advise"}), [false, false]),
         (json!({"mode": "Execute", "executeNodePools": ["a"]}), [false, true]),
@@ -92,7 +92,7 @@ fn a_cleanup_job_may_touch_nodes_only_where_a_command_may_be_left() {
 }
 
 #[test]
-fn an_upgrade_to_advise_may_undo_a_command_though_no_pool_is_named_any_more() {
+fn upgrade_to_advise_can_revert_a_command_without_pools() {
     for (mode, expected) in [("Advise", true), ("Off", false)] {
         let text =
             chart::template(&json!({"consolidation": {"mode": mode}}), &["--is-upgrade"]).expect("it is rendered");

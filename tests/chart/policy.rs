@@ -43,7 +43,7 @@ fn selects(selector: &Value, labels: &Value) -> bool {
 }
 
 #[test]
-fn nothing_is_rendered_that_the_program_changes_by_itself() {
+fn fields_that_belay_writes_are_not_rendered() {
     for_every_case(|case, objects| {
         assert_eq!(objects.of_kind("Secret").count(), 0, "{case}");
         for object in objects.iter() {
@@ -75,9 +75,9 @@ fn pods_meet_the_restricted_standard() {
 }
 
 #[test]
-fn belay_is_never_asked_about_itself_or_kube_system_but_by_a_probe() {
+fn webhooks_exclude_release_namespace_and_kube_system() {
     for_every_case(|case, objects| {
-        let hooks = objects.webhooks_of_others();
+        let hooks = objects.webhooks_without_canary();
         let expected = match case {
             "nothing enabled" => 0,
             "deletion costs alone" => 1,
@@ -107,7 +107,7 @@ fn belay_is_never_asked_about_itself_or_kube_system_but_by_a_probe() {
 }
 
 #[test]
-fn a_probe_goes_the_way_of_evictions_and_can_hold_nothing() {
+fn canary_mirrors_the_eviction_entry_and_fails_open() {
     for_every_case(|case, objects| {
         let hooks = objects.webhooks();
         let named = |name: &str| hooks.iter().filter(|hook| hook["name"] == name).collect::<Vec<_>>();
@@ -137,12 +137,12 @@ fn a_probe_goes_the_way_of_evictions_and_can_hold_nothing() {
 }
 
 #[test]
-fn excluded_namespaces_reach_no_webhook_and_stand_in_the_configuration() {
+fn excluded_namespaces_apply_to_webhooks_and_config() {
     let values =
         json!({ "evictionHold": { "excludedNamespaces": ["istio-system"] }, "deletionCost": { "enabled": true } });
     let objects = Objects::render(&values);
-    assert_eq!(objects.webhooks_of_others().len(), 5);
-    for hook in objects.webhooks_of_others() {
+    assert_eq!(objects.webhooks_without_canary().len(), 5);
+    for hook in objects.webhooks_without_canary() {
         let expected = json!([{
             "key": "kubernetes.io/metadata.name",
             "operator": "NotIn",
@@ -154,7 +154,7 @@ fn excluded_namespaces_reach_no_webhook_and_stand_in_the_configuration() {
 }
 
 #[test]
-fn webhooks_fail_open_and_answer_soon_by_default() {
+fn webhooks_default_to_fail_open_and_short_timeouts() {
     let objects = Objects::render(&json!({ "deletionCost": { "enabled": true } }));
     let eviction = &objects.get("ValidatingWebhookConfiguration", "belay")["webhooks"][0];
     let mutating = &objects.get("MutatingWebhookConfiguration", "belay")["webhooks"];
@@ -178,7 +178,7 @@ fn webhooks_fail_open_and_answer_soon_by_default() {
 }
 
 #[test]
-fn every_object_says_whose_it_is() {
+fn every_object_has_the_standard_labels() {
     for_every_case(|case, objects| {
         for object in objects.iter() {
             let labels = &object["metadata"]["labels"];
@@ -260,7 +260,7 @@ fn probes_services_and_listeners_agree_on_the_ports() {
 }
 
 #[test]
-fn only_pods_that_ask_the_api_server_get_a_token() {
+fn tokens_are_mounted_only_in_the_charts_pods() {
     for_every_case(|case, objects| {
         for account in objects.of_kind("ServiceAccount") {
             assert_eq!(account["automountServiceAccountToken"], false, "{case}: {}", name(account));
@@ -292,7 +292,7 @@ fn is_standby(hook: &Value) -> bool {
 }
 
 #[test]
-fn standby_entries_are_asked_as_the_first_one_is_where_they_can_hold_and_cannot_block() {
+fn standby_entries_mirror_the_first_entry_when_enabled() {
     let with = |eviction: Value, mode| json!({ "admission": { "eviction": eviction }, "certs": { "mode": mode } });
     let conditions = json!([{ "name": "some", "expression": "true" }]);
     for (values, expected) in [

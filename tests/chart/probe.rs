@@ -3,13 +3,13 @@
 use serde_json::{Value, json};
 
 use crate::chart::{Objects, name};
-use crate::cleanup::assert_stands_alone;
+use crate::cleanup::assert_only_own_policy_selects;
 use crate::matrix;
 
 const KINDS: [&str; 6] = ["ClusterRole", "ClusterRoleBinding", "Pod", "Role", "RoleBinding", "ServiceAccount"];
 
 /// Returns the sorted `kind/name` of the `helm test` hooks.
-fn made(values: &Value) -> Vec<String> {
+fn test_hooks(values: &Value) -> Vec<String> {
     let objects = Objects::render(values);
     let of_test = objects.hooks().into_iter().filter(|(hook, _)| *hook == "test");
     of_test.map(|(_, name)| name).collect()
@@ -20,14 +20,18 @@ fn a_release_that_holds_evictions_can_be_tested() {
     let expected = KINDS.map(|kind| format!("{kind}/belay-probe"));
     for (name, values) in matrix::combinations() {
         let holds = name.contains("evictionHold") || name.contains("busyHints");
-        assert_eq!(made(&values), if holds { &expected[..] } else { &[] }, "{name}");
+        assert_eq!(test_hooks(&values), if holds { &expected[..] } else { &[] }, "{name}");
     }
-    assert_eq!(made(&json!({ "probe": { "enabled": false } })), expected, "helm test works without the self-probe");
-    assert_eq!(made(&json!({ "probe": { "helmTest": false } })), Vec::<String>::new());
+    assert_eq!(
+        test_hooks(&json!({ "probe": { "enabled": false } })),
+        expected,
+        "helm test works without the self-probe"
+    );
+    assert_eq!(test_hooks(&json!({ "probe": { "helmTest": false } })), Vec::<String>::new());
 }
 
 #[test]
-fn it_runs_the_program_itself_as_the_controller_is_run() {
+fn test_pod_runs_probe_with_the_controller_settings() {
     let mut values = matrix::everything();
     values["fullnameOverride"] = json!("rope");
     let objects = Objects::render(&values);
@@ -65,9 +69,9 @@ fn it_runs_the_program_itself_as_the_controller_is_run() {
 }
 
 #[test]
-fn no_other_component_takes_its_pod_for_one_of_its_own() {
+fn test_pod_matches_no_component_selector() {
     let objects = Objects::render(&matrix::everything());
-    assert_stands_alone(&objects, "belay-probe", objects.get("Pod", "belay-probe"));
+    assert_only_own_policy_selects(&objects, "belay-probe", objects.get("Pod", "belay-probe"));
     let without = json!({ "networkPolicy": { "enabled": true }, "probe": { "helmTest": false } });
     let objects = Objects::render(&without);
     let policies = objects.of_kind("NetworkPolicy").map(name);

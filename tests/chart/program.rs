@@ -12,24 +12,24 @@ use crate::matrix;
 
 /// Parses the rendered configuration file as Belay does.
 fn read(objects: &Objects) -> Config {
-    read_of(objects.get("ConfigMap", "belay-config"))
+    parse_config_map(objects.get("ConfigMap", "belay-config"))
 }
 
 /// Parses the configuration file in a ConfigMap.
-pub(crate) fn read_of(map: &Value) -> Config {
+pub(crate) fn parse_config_map(map: &Value) -> Config {
     let text = map["data"]["config.yaml"].as_str().expect("the file is text");
     Config::parse(Path::new("/etc/belay/config.yaml"), text).unwrap_or_else(|error| panic!("{error}\n{text}"))
 }
 
 #[test]
-fn the_program_accepts_every_rendered_configuration() {
+fn belay_accepts_every_rendered_configuration() {
     for case in matrix::cases().into_iter().filter(|case| case.name != "nothing enabled") {
         read(&Objects::render(&case.values));
     }
 }
 
 #[test]
-fn the_program_compiles_the_rules_of_every_preset() {
+fn every_preset_compiles() {
     for preset in busy::presets() {
         let values = json!({ "busyHints": { "enabled": true, "presets": [preset] } });
         let config = read(&Objects::render(&values));
@@ -39,7 +39,7 @@ fn the_program_compiles_the_rules_of_every_preset() {
 }
 
 #[test]
-fn the_documented_rule_shows_the_defaults_of_the_program() {
+fn documented_rule_shows_the_real_defaults() {
     let read = |rule: &Value| {
         let values = json!({ "busyHints": { "enabled": true, "rules": [rule] } });
         read(&Objects::render(&values)).busy_hints.rules
@@ -53,7 +53,7 @@ fn the_documented_rule_shows_the_defaults_of_the_program() {
 }
 
 #[test]
-fn the_program_reads_what_the_values_say() {
+fn parsed_configuration_matches_the_values() {
     let config = read(&Objects::render(&matrix::everything()));
     let rules: Vec<&str> = config.busy_hints.rules.iter().map(|rule| rule.name.as_str()).collect();
     assert_eq!(rules, ["runner", "plain", "arc-runner", "arc-job"]);
@@ -84,7 +84,7 @@ fn the_program_reads_what_the_values_say() {
 }
 
 #[test]
-fn the_defaults_of_chart_and_program_are_the_same() {
+fn chart_and_binary_have_the_same_defaults() {
     let rendered = read(&Objects::render(&json!({ "admission": { "eviction": { "standby": "Never" } } })));
     let required = "certs: { secretName: belay-ca, dnsNames: [belay-webhook.belay-system.svc] }\n\
                     webhookConfigurations: { validating: belay, mutating: belay }\n\
@@ -100,7 +100,7 @@ fn the_defaults_of_chart_and_program_are_the_same() {
 
 /// Omitting the defaults lets a binary that does not support `consolidation` read the configuration.
 #[test]
-fn what_is_searched_by_default_is_not_rendered() {
+fn default_consolidation_values_are_not_rendered() {
     assert_eq!(Objects::render(&json!({})).config()["consolidation"], Value::Null);
     let values = &chart::parse(&chart::read("values.yaml"))[0]["consolidation"];
     let own = serde_json::from_value::<Consolidation>(values.clone()).expect("the program has the same keys");
@@ -110,7 +110,7 @@ fn what_is_searched_by_default_is_not_rendered() {
 }
 
 #[test]
-fn check_config_and_the_chart_refuse_the_same_rules_and_pools() {
+fn check_config_and_chart_reject_the_same_values() {
     let rule = |more: Value| {
         let mut rule = json!({ "name": "a", "podSelector": { "matchLabels": { "a": "b" } }, "states": [{ "state": "Busy", "when": "true" }] });
         belay_e2e::world::merge(&mut rule, &more);

@@ -8,11 +8,11 @@ use crate::chart::{NAMESPACE, Objects};
 use crate::matrix;
 
 /// Permissions in the form `scope group/resource[name] verb`. The scope is `cluster` or the role's namespace.
-type Rights = BTreeSet<String>;
+type Permissions = BTreeSet<String>;
 
 /// Expands lines such as `"pods, nodes: get list"` into individual permissions.
-pub(crate) fn grant(scope: &str, lines: &[&str]) -> Rights {
-    let mut rights = Rights::new();
+pub(crate) fn grant(scope: &str, lines: &[&str]) -> Permissions {
+    let mut rights = Permissions::new();
     for line in lines {
         let (resources, verbs) = line.split_once(": ").expect("a line is `resources: verbs`");
         for resource in resources.split(", ") {
@@ -23,12 +23,12 @@ pub(crate) fn grant(scope: &str, lines: &[&str]) -> Rights {
 }
 
 /// Returns the permissions of the roles that are bound to a ServiceAccount.
-fn granted(objects: &Objects, account: &str) -> Rights {
-    each_granted(objects, account).into_iter().collect()
+fn granted(objects: &Objects, account: &str) -> Permissions {
+    granted_with_duplicates(objects, account).into_iter().collect()
 }
 
 /// Returns a ServiceAccount's permissions, including duplicates.
-fn each_granted(objects: &Objects, account: &str) -> Vec<String> {
+fn granted_with_duplicates(objects: &Objects, account: &str) -> Vec<String> {
     let mut rights = Vec::new();
     for (binding, role, scope) in [("ClusterRoleBinding", "ClusterRole", "cluster"), ("RoleBinding", "Role", NAMESPACE)]
     {
@@ -50,7 +50,7 @@ fn each_granted(objects: &Objects, account: &str) -> Vec<String> {
     rights
 }
 
-fn expand(rule: &Value, scope: &str) -> Rights {
+fn expand(rule: &Value, scope: &str) -> Permissions {
     let texts = |key: &str| -> Vec<&str> {
         let values = rule[key].as_array().into_iter().flatten();
         values.map(|value| value.as_str().expect("a rule is made of text")).collect()
@@ -59,7 +59,7 @@ fn expand(rule: &Value, scope: &str) -> Rights {
         names if names.is_empty() => vec![String::new()],
         names => names.iter().map(|name| format!("[{name}]")).collect(),
     };
-    let mut rights = Rights::new();
+    let mut rights = Permissions::new();
     for group in texts("apiGroups") {
         let group = if group.is_empty() { String::new() } else { format!("{group}/") };
         for resource in texts("resources") {
@@ -102,7 +102,7 @@ const HOLD_CONTROLLER_WRITES: &[&str] = &[
 ];
 
 /// The permission to read which Service receives evictions.
-const PROBED: &[&str] = &["admissionregistration.k8s.io/validatingwebhookconfigurations[belay]: get"];
+const PROBE_READS: &[&str] = &["admissionregistration.k8s.io/validatingwebhookconfigurations[belay]: get"];
 
 /// The permission to send the self-probe's dry-run eviction.
 const PROBE: &[&str] = &["pods/eviction[belay-canary]: create"];
@@ -131,7 +131,7 @@ const COST_WEBHOOK_READS: &[&str] = &["pods: get"];
 const COST_CONTROLLER_WRITES: &[&str] = &["pods: patch", "events.k8s.io/events: create patch"];
 
 /// Returns the expected permissions of the webhook and the controller, given those of the enabled capabilities.
-fn expected(reads: &[&[&str]], webhook_writes: &[&[&str]], controller_writes: &[&[&str]]) -> [Rights; 2] {
+fn expected(reads: &[&[&str]], webhook_writes: &[&[&str]], controller_writes: &[&[&str]]) -> [Permissions; 2] {
     let component = |own: &[&str], namespace: &[&str], writes: &[&[&str]]| {
         let mut rights = grant("cluster", own);
         rights.extend(grant(NAMESPACE, namespace));
@@ -145,12 +145,12 @@ fn expected(reads: &[&[&str]], webhook_writes: &[&[&str]], controller_writes: &[
 }
 
 /// Returns the rendered permissions of the webhook and the controller.
-pub(crate) fn components(objects: &Objects) -> [Rights; 2] {
+pub(crate) fn components(objects: &Objects) -> [Permissions; 2] {
     ["belay-webhook", "belay-controller"].map(|account| granted(objects, account))
 }
 
 #[test]
-fn the_eviction_hold_gives_each_component_exactly_what_it_needs() {
+fn eviction_hold_grants_exact_permissions() {
     let mut expected = expected(&[HOLD_READS], &[HOLD_WEBHOOK_WRITES], &[HOLD_CONTROLLER_WRITES]);
     let quiet = Objects::render(&json!({ "probe": { "enabled": false } }));
     assert_eq!(components(&quiet), expected);
@@ -159,7 +159,7 @@ fn the_eviction_hold_gives_each_component_exactly_what_it_needs() {
 }
 
 #[test]
-fn without_scale_no_pod_and_no_autoscaler_of_a_user_may_be_patched() {
+fn disabling_scale_removes_pod_and_autoscaler_patches() {
     let [_, with] = components(&Objects::render(&json!({})));
     let [_, without] = components(&Objects::render(&json!({ "evictionHold": { "scale": { "enabled": false } } })));
     let of_scale = "pods, autoscaling/horizontalpodautoscalers, keda.sh/scaledobjects, argoproj.io/rollouts: patch";
@@ -168,7 +168,7 @@ fn without_scale_no_pod_and_no_autoscaler_of_a_user_may_be_patched() {
 }
 
 #[test]
-fn the_busy_hints_give_each_component_exactly_what_it_needs() {
+fn busy_hints_grant_exact_permissions() {
     let owners: &[&str] = &["actions.github.com/ephemeralrunners: get list watch"];
     let retired: &[&str] = &["actions.github.com/ephemeralrunners: delete"];
     let mut expected = expected(&[BUSY_READS, owners], &[BUSY_WEBHOOK_WRITES], &[BUSY_CONTROLLER_WRITES, retired]);
@@ -178,7 +178,7 @@ fn the_busy_hints_give_each_component_exactly_what_it_needs() {
 }
 
 #[test]
-fn the_deletion_costs_give_each_component_exactly_what_it_needs() {
+fn deletion_costs_grant_exact_permissions() {
     let mut expected = expected(&[COST_READS], &[COST_WEBHOOK_READS], &[COST_CONTROLLER_WRITES]);
     expected[1].extend(grant(NAMESPACE, OWN_REPLICA_SET));
     expected[1].extend(grant(NAMESPACE, OWN_POD));
@@ -186,7 +186,7 @@ fn the_deletion_costs_give_each_component_exactly_what_it_needs() {
 }
 
 /// Removes the namespaced permissions that are also granted cluster-wide.
-fn effective(mut rights: Rights) -> Rights {
+fn effective(mut rights: Permissions) -> Permissions {
     let whole = rights.clone();
     let in_namespace = format!("{NAMESPACE} ");
     rights.retain(|right| {
@@ -197,21 +197,21 @@ fn effective(mut rights: Rights) -> Rights {
 }
 
 #[test]
-fn capabilities_together_give_what_each_gives_and_nothing_twice() {
+fn combined_capabilities_grant_the_union_once() {
     let alone = |capability: &str| {
         let values = matrix::combinations().into_iter().find(|(name, _)| name == capability).expect("it is there").1;
         components(&Objects::render(&values))
     };
-    let each: Vec<(&str, [Rights; 2])> =
+    let each: Vec<(&str, [Permissions; 2])> =
         ["evictionHold", "busyHints", "deletionCost"].map(|name| (name, alone(name))).into();
     for (together, values) in matrix::combinations() {
         let objects = Objects::render(&values);
         for (index, account) in ["belay-webhook", "belay-controller"].into_iter().enumerate() {
             let of_each = each.iter().filter(|(name, _)| together.contains(name));
-            let of_each: Rights = of_each.flat_map(|(_, rights)| rights[index].iter().cloned()).collect();
+            let of_each: Permissions = of_each.flat_map(|(_, rights)| rights[index].iter().cloned()).collect();
             let once = granted(&objects, account);
             assert_eq!(once, effective(of_each), "{together}: {account}");
-            assert_eq!(each_granted(&objects, account).len(), once.len(), "{together}: {account}");
+            assert_eq!(granted_with_duplicates(&objects, account).len(), once.len(), "{together}: {account}");
         }
     }
 }
@@ -227,7 +227,7 @@ fn rule(name: &str, more: &Value) -> Value {
 }
 
 #[test]
-fn rights_to_owners_follow_the_rules() {
+fn owner_permissions_follow_the_rules() {
     let retire = json!({ "idle": "DeleteOwner" });
     let runner = json!({ "group": "actions.github.com", "kind": "EphemeralRunner" });
     let rules = json!([
@@ -285,7 +285,7 @@ fn rights_to_owners_follow_the_rules() {
 }
 
 #[test]
-fn the_cleanup_may_do_no_more_than_its_task_at_that_time() {
+fn cleanup_jobs_get_only_the_permissions_they_need() {
     let after_upgrade = || {
         let mut rights = grant("cluster", &["pods: list patch"]);
         rights.extend(grant(NAMESPACE, &["apps/deployments[belay-controller]: get"]));
@@ -299,7 +299,7 @@ fn the_cleanup_may_do_no_more_than_its_task_at_that_time() {
                 "cluster",
                 &[numbers, "argoproj.io/rollouts: get list patch", "belay.dev/evictionholds: list delete"],
             ))
-            .collect::<Rights>()
+            .collect::<Permissions>()
     };
     let mut before_uninstallation = with_surges();
     let configuration = "admissionregistration.k8s.io/validatingwebhookconfigurations[belay], \
@@ -320,9 +320,9 @@ fn the_cleanup_may_do_no_more_than_its_task_at_that_time() {
 }
 
 #[test]
-fn certificates_from_elsewhere_take_along_the_rights_that_nobody_needs_for_them() {
-    let without = |rights: &Rights, gone: &[(&str, &[&str])]| -> Rights {
-        let gone: Rights = gone.iter().flat_map(|(scope, lines)| grant(scope, lines)).collect();
+fn external_certificates_remove_ca_permissions() {
+    let without = |rights: &Permissions, gone: &[(&str, &[&str])]| -> Permissions {
+        let gone: Permissions = gone.iter().flat_map(|(scope, lines)| grant(scope, lines)).collect();
         assert!(gone.is_subset(rights), "{gone:?}");
         rights.difference(&gone).cloned().collect()
     };
@@ -349,7 +349,7 @@ fn certificates_from_elsewhere_take_along_the_rights_that_nobody_needs_for_them(
                 without(&controller, &[(NAMESPACE, of_secret), (NAMESPACE, &owner), ("cluster", configurations)]),
             ];
             if injected && capability != "deletionCost" {
-                expected[1].extend(grant("cluster", PROBED));
+                expected[1].extend(grant("cluster", PROBE_READS));
             }
             assert_eq!(components(&objects), expected, "{capability}: {}", values["certs"]);
             // The webhook's Role would have no rules, so it is omitted.
@@ -359,8 +359,8 @@ fn certificates_from_elsewhere_take_along_the_rights_that_nobody_needs_for_them(
 }
 
 #[test]
-fn a_test_of_the_release_may_probe_and_nothing_else() {
-    let mut expected = grant("cluster", PROBED);
+fn helm_test_gets_only_probe_permissions() {
+    let mut expected = grant("cluster", PROBE_READS);
     expected.extend(grant(NAMESPACE, PROBE));
     for values in [json!({}), matrix::busy_alone(), matrix::everything()] {
         assert_eq!(granted(&Objects::render(&values), "belay-probe"), expected);
@@ -368,7 +368,7 @@ fn a_test_of_the_release_may_probe_and_nothing_else() {
 }
 
 #[test]
-fn a_capability_that_is_off_leaves_no_right_behind() {
+fn disabled_capabilities_grant_no_permissions() {
     let off = json!({ "evictionHold": { "enabled": false }, "cleanup": { "enabled": false } });
     let objects = Objects::render(&off);
     for kind in ["ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding", "ServiceAccount"] {
@@ -377,7 +377,7 @@ fn a_capability_that_is_off_leaves_no_right_behind() {
 }
 
 #[test]
-fn named_service_accounts_get_the_same_rights() {
+fn named_service_accounts_get_the_same_permissions() {
     let mut values = matrix::busy_alone();
     values["evictionHold"]["enabled"] = json!(true);
     values["deletionCost"] = json!({ "enabled": true });
@@ -391,7 +391,7 @@ fn named_service_accounts_get_the_same_rights() {
 }
 
 #[test]
-fn without_rbac_no_role_is_made() {
+fn no_role_is_created_without_rbac() {
     let objects = Objects::render(&json!({ "rbac": { "create": false } }));
     for kind in ["ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding"] {
         assert_eq!(objects.of_kind(kind).count(), 0, "{kind}");
@@ -405,7 +405,7 @@ fn users_read_holds_and_write_policies_but_never_write_holds() {
     let rules = |name: &str| {
         let role = objects.get("ClusterRole", name);
         let rules = role["rules"].as_array().expect("a role has rules");
-        rules.iter().flat_map(|rule| expand(rule, "cluster")).collect::<Rights>()
+        rules.iter().flat_map(|rule| expand(rule, "cluster")).collect::<Permissions>()
     };
     let aggregated_to = |name: &str| -> Vec<String> {
         let labels = objects.get("ClusterRole", name)["metadata"]["labels"].as_object().expect("labels");
@@ -422,7 +422,7 @@ fn users_read_holds_and_write_policies_but_never_write_holds() {
     // Without the eviction hold, users need no access to HandoverPolicies.
     let busy = Objects::render(&matrix::busy_alone());
     let view = busy.get("ClusterRole", "belay-view")["rules"].as_array().expect("a role has rules").clone();
-    let view: Rights = view.iter().flat_map(|rule| expand(rule, "cluster")).collect();
+    let view: Permissions = view.iter().flat_map(|rule| expand(rule, "cluster")).collect();
     assert_eq!(view, grant("cluster", &["belay.dev/evictionholds: get list watch"]));
 }
 
@@ -437,7 +437,7 @@ fn no_role_uses_a_wildcard() {
 }
 
 #[test]
-fn the_manual_has_a_row_for_every_right_of_both_components() {
+fn rbac_page_lists_every_permission() {
     let page = crate::chart::read("../../docs/operations/rbac.md");
     let cells = page.lines().filter_map(|row| row.split(" | ").nth(1));
     let grants: Vec<_> = cells.flat_map(|cell| cell.split("; ")).filter_map(|grant| grant.split_once(": ")).collect();

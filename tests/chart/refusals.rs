@@ -9,14 +9,14 @@ use crate::chart;
 use crate::matrix;
 
 /// Asserts that each set of values is rejected with a message that contains all of its phrases.
-fn assert_refused(cases: &[(Value, &[&str])]) {
-    assert_refused_by(&chart::folder(), cases);
+fn assert_rejected(cases: &[(Value, &[&str])]) {
+    assert_rejected_by(&chart::folder(), cases);
 }
 
 /// Asserts the same as [`assert_rejected`] for the chart in `folder`.
-fn assert_refused_by(folder: &Path, cases: &[(Value, &[&str])]) {
+fn assert_rejected_by(folder: &Path, cases: &[(Value, &[&str])]) {
     for (values, parts) in cases {
-        let error = chart::template_of(folder, values, &[]).err().unwrap_or_else(|| panic!("{values} was accepted"));
+        let error = chart::template_from(folder, values, &[]).err().unwrap_or_else(|| panic!("{values} was accepted"));
         for part in *parts {
             assert!(error.contains(part), "{values}: `{part}` is not in: {error}");
         }
@@ -24,8 +24,8 @@ fn assert_refused_by(folder: &Path, cases: &[(Value, &[&str])]) {
 }
 
 #[test]
-fn values_that_contradict_each_other() {
-    assert_refused(&[
+fn conflicting_values_are_rejected() {
+    assert_rejected(&[
         (json!({ "image": { "repository": "" } }), &["image.repository is empty", "Set it to the image's repository"]),
         (
             json!({ "webhook": { "replicas": 0 } }),
@@ -62,9 +62,9 @@ fn cost(values: &Value) -> Value {
 }
 
 #[test]
-fn a_probe_that_asks_all_the_time_or_hardly_ever() {
+fn out_of_range_probe_interval_is_rejected() {
     let at = |interval: &str| json!({ "probe": { "interval": interval } });
-    assert_refused(&[
+    assert_rejected(&[
         (at("4s"), &["probe.interval is 4s", "at least 5s and at most 10m"]),
         (at("10m1s"), &["probe.interval is 10m1s", "at most 10m"]),
         (at("soon"), &["/probe/interval", "'soon' does not match"]),
@@ -75,9 +75,9 @@ fn a_probe_that_asks_all_the_time_or_hardly_ever() {
 }
 
 #[test]
-fn deletion_costs_that_are_out_of_bounds() {
+fn out_of_range_deletion_cost_values_are_rejected() {
     let at = |key: &str, value: Value| cost(&json!({ "deletionCost": { key: value } }));
-    assert_refused(&[
+    assert_rejected(&[
         (at("settlePeriod", json!("0s")), &["deletionCost.settlePeriod is 0s", "at least 1s and at most 1h"]),
         (at("settlePeriod", json!("1h1s")), &["deletionCost.settlePeriod is 1h1s", "at most 1h"]),
         (at("standDownPeriod", json!("0m")), &["deletionCost.standDownPeriod is 0m", "at least 1s and at most 24h"]),
@@ -104,10 +104,10 @@ fn deletion_costs_that_are_out_of_bounds() {
 }
 
 #[test]
-fn deletion_costs_that_the_schema_refuses() {
+fn schema_rejects_invalid_deletion_cost_values() {
     let at = |key: &str, value: Value| json!({ "deletionCost": { key: value } });
     let binding = |key: &str, value: Value| json!({ "admission": { "binding": { key: value } } });
-    assert_refused(&[
+    assert_rejected(&[
         (at("enable", json!(true)), &["/deletionCost", "'enable' not allowed"]),
         (at("enabled", json!("true")), &["/deletionCost/enabled", "want boolean"]),
         (at("maxNodes", json!(0)), &["/deletionCost/maxNodes"]),
@@ -132,8 +132,8 @@ fn deletion_costs_that_the_schema_refuses() {
 }
 
 #[test]
-fn workloads_that_would_block_or_share_too_much() {
-    assert_refused(&[
+fn invalid_workload_and_monitoring_values_are_rejected() {
+    assert_rejected(&[
         (
             json!({ "webhook": { "podDisruptionBudget": { "maxUnavailable": 0 } } }),
             &["webhook.podDisruptionBudget.maxUnavailable is 0", "at least 1"],
@@ -206,14 +206,14 @@ fn workloads_that_would_block_or_share_too_much() {
 }
 
 #[test]
-fn selectors_that_would_make_belay_hold_itself() {
+fn selecting_a_system_namespace_is_rejected() {
     let name = "kubernetes.io/metadata.name";
     let listed = |namespaces: Value| {
         json!({ "admission": { "namespaceSelector": {
             "matchExpressions": [{ "key": name, "operator": "In", "values": namespaces }],
         } } })
     };
-    assert_refused(&[
+    assert_rejected(&[
         (listed(json!(["shop", "belay-system"])), &["selects namespace belay-system", "Remove it"]),
         (listed(json!(["kube-system"])), &["selects namespace kube-system", "Remove it"]),
         (
@@ -225,7 +225,7 @@ fn selectors_that_would_make_belay_hold_itself() {
 }
 
 #[test]
-fn namespaces_that_are_both_in_and_out() {
+fn selecting_an_excluded_namespace_is_rejected() {
     let default_policy = |namespaces: Value, excluded: Value| {
         json!({ "evictionHold": {
             "excludedNamespaces": excluded,
@@ -236,7 +236,7 @@ fn namespaces_that_are_both_in_and_out() {
     selected["admission"] = json!({ "namespaceSelector": {
         "matchExpressions": [{ "key": "kubernetes.io/metadata.name", "operator": "In", "values": ["shop"] }],
     } });
-    assert_refused(&[
+    assert_rejected(&[
         (default_policy(json!([]), json!([])), &["defaultPolicy.namespaces is empty", "applies to no Deployments"]),
         (default_policy(json!(["kube-system"]), json!([])), &["defaultPolicy.namespaces contains kube-system"]),
         (default_policy(json!(["belay-system"]), json!([])), &["defaultPolicy.namespaces contains belay-system"]),
@@ -247,21 +247,21 @@ fn namespaces_that_are_both_in_and_out() {
 }
 
 #[test]
-fn surges_that_end_before_an_evictor_comes_back() {
+fn short_abandon_after_is_rejected() {
     let after = |time: &str| json!({ "evictionHold": { "scale": { "abandonAfter": time } } });
     let expected = ["evictionHold.scale.abandonAfter", "at least 4m30s", "Cluster Autoscaler"];
-    assert_refused(&[(after("3m30s"), &expected), (after("4m29s"), &expected)]);
+    assert_rejected(&[(after("3m30s"), &expected), (after("4m29s"), &expected)]);
     chart::template(&after("4m30s"), &[]).expect("it comes back in time");
 }
 
 #[test]
-fn leases_that_two_replicas_could_hold_at_once() {
+fn unsafe_lease_timings_are_rejected() {
     let election = |lease: &str, renew: &str, retry: &str| {
         json!({ "controller": { "leaderElection": {
             "leaseDuration": lease, "renewDeadline": renew, "retryPeriod": retry,
         } } })
     };
-    assert_refused(&[
+    assert_rejected(&[
         (election("10s", "10s", "2s"), &["leaseDuration (10s) must be longer than renewDeadline (10s)"]),
         (election("1m", "1m30s", "2s"), &["leaseDuration (1m) must be longer than renewDeadline (1m30s)"]),
         (election("15s", "10s", "10s"), &["renewDeadline (10s) must be longer than retryPeriod (10s)"]),
@@ -277,8 +277,8 @@ fn doom(keys: &Value) -> Value {
 }
 
 #[test]
-fn signals_of_nodes_that_contradict_themselves() {
-    assert_refused(&[
+fn invalid_node_removal_signals_are_rejected() {
+    assert_rejected(&[
         (doom(&json!({ "signalStability": "0s" })), &["evictionHold.doom.signalStability is 0s", "1s to 10m"]),
         (doom(&json!({ "signalStability": "10m1s" })), &["evictionHold.doom.signalStability is 10m1s", "1s to 10m"]),
         (doom(&json!({ "taints": [{ "key": "a" }, { "key": "a", "notice": "5s" }] })), &["contains a twice"]),
@@ -288,8 +288,8 @@ fn signals_of_nodes_that_contradict_themselves() {
 }
 
 #[test]
-fn values_that_the_schema_refuses() {
-    assert_refused(&[
+fn schema_rejects_invalid_values() {
+    assert_rejected(&[
         (json!({ "evictionhold": {} }), &["additional properties 'evictionhold' not allowed"]),
         (json!({ "webhook": { "replica": 2 } }), &["at '/webhook'", "'replica' not allowed"]),
         (
@@ -346,7 +346,7 @@ fn values_that_the_schema_refuses() {
 }
 
 #[test]
-fn a_name_that_no_service_can_have() {
+fn invalid_service_name_is_rejected() {
     let folder = chart::folder();
     let folder = folder.to_str().expect("the path is UTF-8");
     for release in ["1st", "belay.prod"] {
@@ -373,14 +373,14 @@ fn rule(more: &Value) -> Value {
 }
 
 #[test]
-fn busy_rules_that_contradict_themselves_or_each_other() {
+fn conflicting_busy_rules_are_rejected() {
     let owner = json!({ "group": "example.com", "kind": "Worker" });
     let mut far = owner.clone();
     far["through"] = json!({ "group": "apps", "kind": "StatefulSet" });
     let mut excluded = rule(&json!({ "namespaces": ["shop"] }));
     excluded["evictionHold"] = json!({ "excludedNamespaces": ["shop"] });
     let twice = json!({ "busyHints": { "enabled": true, "rules": [matrix::plain_rule(), matrix::plain_rule()] } });
-    assert_refused(&[
+    assert_rejected(&[
         (json!({ "busyHints": { "enabled": true } }), &["presets and busyHints.rules are empty", "Add a preset"]),
         (twice, &["two rules are named plain", "Rename your custom rule"]),
         (
@@ -416,7 +416,7 @@ fn busy_rules_that_contradict_themselves_or_each_other() {
 }
 
 #[test]
-fn expressions_over_what_their_rule_does_not_name() {
+fn undefined_expression_variables_are_rejected() {
     let states = |when: &str, more: &Value| {
         let mut values = rule(more);
         values["busyHints"]["rules"][0]["states"] =
@@ -424,7 +424,7 @@ fn expressions_over_what_their_rule_does_not_name() {
         values
     };
     let none = json!({});
-    assert_refused(&[
+    assert_rejected(&[
         (states("has(owner.status)", &none), &["rule plain reads owner in states[1].when", "Add owner to the rule"]),
         (states("pod.metadata.name == owner.metadata.name", &none), &["reads owner"]),
         (states("!has( owner.status )", &none), &["reads owner"]),
@@ -449,7 +449,7 @@ fn expressions_over_what_their_rule_does_not_name() {
 }
 
 #[test]
-fn presets_that_do_not_exist_or_are_not_what_they_should_be() {
+fn unknown_or_invalid_presets_are_rejected() {
     let presets = |presets: Value, overrides: Value| json!({ "busyHints": { "enabled": true, "presets": presets, "presetOverrides": overrides } });
     let mut clash = presets(json!(["one"]), json!({}));
     clash["busyHints"]["rules"] = json!([matrix::plain_rule()]);
@@ -481,11 +481,11 @@ fn presets_that_do_not_exist_or_are_not_what_they_should_be() {
         (clash, &["two rules are named one"]),
         (excluded, &["rule one lists namespace b"]),
     ];
-    assert_refused_by(&busy::WITH_PRESETS, cases);
+    assert_rejected_by(&busy::WITH_PRESETS, cases);
 }
 
 #[test]
-fn busy_rules_that_the_schema_refuses() {
+fn schema_rejects_invalid_busy_rules() {
     let states = |state: &str, when: Value| rule(&json!({ "states": [{ "state": state, "when": when }] }));
     let many: Vec<Value> = (0..17).map(|_| json!({ "state": "Busy", "when": "true" })).collect();
     let without = |key: &str| {
@@ -502,7 +502,7 @@ fn busy_rules_that_the_schema_refuses() {
         }
         rule(&json!({ "owner": owner }))
     };
-    assert_refused(&[
+    assert_rejected(&[
         (json!({ "busyHints": { "preset": ["arc"] } }), &["/busyHints", "'preset' not allowed"]),
         (json!({ "busyHints": { "presets": ["arc", "arc"] } }), &["/busyHints/presets"]),
         (json!({ "busyHints": { "presets": ["../arc"] } }), &["/busyHints/presets/0"]),

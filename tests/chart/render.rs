@@ -58,7 +58,7 @@ fn lint_is_clean() {
 }
 
 #[test]
-fn the_default_render_is_the_golden_one() {
+fn default_render_matches_the_golden_file() {
     let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden/default.yaml");
     // The CRDs are omitted because they have their own golden files.
     chart::assert_generated(&golden, &rendered(&json!({ "crds": { "enabled": false } })));
@@ -72,7 +72,7 @@ fn two_renders_are_equal_byte_for_byte() {
 }
 
 #[test]
-fn no_template_asks_the_cluster_the_clock_or_chance() {
+fn templates_use_no_lookup_time_or_randomness() {
     const FORBIDDEN: &[&str] =
         &["lookup", "now", "uuidv4", "genCA", "genCAWithKey", "genSelfSignedCert", "genSignedCert"];
     const FORBIDDEN_TOO: &[&str] = &["genPrivateKey", "htpasswd", "bcrypt", "getHostByName", "Capabilities"];
@@ -103,14 +103,14 @@ fn no_template_asks_the_cluster_the_clock_or_chance() {
 }
 
 #[test]
-fn the_defaults_make_just_these_objects() {
+fn defaults_render_the_expected_objects() {
     let mut expected: Vec<&str> = BASE.iter().chain(EVICTION_HOLD).copied().collect();
     expected.sort_unstable();
     assert_eq!(Objects::render(&json!({})).names(), expected);
 }
 
 #[test]
-fn a_capability_that_is_off_leaves_no_object_behind() {
+fn disabled_capabilities_render_no_objects() {
     assert_eq!(Objects::render(&json!({ "evictionHold": { "enabled": false } })).names(), BASE);
     let mut everything = matrix::everything();
     everything["evictionHold"]["enabled"] = json!(false);
@@ -122,7 +122,7 @@ fn a_capability_that_is_off_leaves_no_object_behind() {
 }
 
 #[test]
-fn each_capability_alone_makes_what_it_needs() {
+fn each_capability_renders_only_its_objects() {
     let mut expected: Vec<&str> = BASE.iter().chain(EVICTION_HOLD).copied().collect();
     expected.retain(|name| *name != "ClusterRole/belay-edit");
     expected.sort_unstable();
@@ -169,7 +169,7 @@ fn objects_without_a_namespace_are_cluster_scoped_ones() {
 }
 
 #[test]
-fn the_configuration_file_has_exactly_the_keys_that_the_program_reads() {
+fn configuration_file_has_the_expected_keys() {
     let expected = json!({
         "evictionHold": {
             "enabled": true,
@@ -212,7 +212,7 @@ fn the_configuration_file_has_exactly_the_keys_that_the_program_reads() {
 }
 
 #[test]
-fn a_changed_configuration_rolls_the_pods_and_nothing_else_does() {
+fn checksum_changes_only_with_the_configuration() {
     let checksums = |values: &Value| -> Vec<Value> {
         let objects = Objects::render(values);
         let deployments = objects.of_kind("Deployment");
@@ -228,7 +228,7 @@ fn a_changed_configuration_rolls_the_pods_and_nothing_else_does() {
 }
 
 #[test]
-fn the_image_is_named_by_digest_before_tag_before_version() {
+fn image_prefers_digest_then_tag_then_app_version() {
     let image = |mut image: Value| -> String {
         image["pullPolicy"] = json!("Never");
         image["registry"] = image.get("registry").cloned().unwrap_or(json!(""));
@@ -250,7 +250,7 @@ fn the_image_is_named_by_digest_before_tag_before_version() {
 }
 
 #[test]
-fn chart_and_program_have_one_version() {
+fn chart_and_binary_have_the_same_version() {
     let chart = chart::read_yaml("Chart.yaml");
     let version = env!("CARGO_PKG_VERSION");
     assert_eq!(chart["version"], version);
@@ -260,7 +260,7 @@ fn chart_and_program_have_one_version() {
 }
 
 #[test]
-fn older_servers_are_refused_by_name() {
+fn unsupported_kubernetes_versions_are_rejected() {
     let error = chart::template(&json!({}), &["--kube-version", "1.32.9"]).expect_err("1.32 is too old");
     assert!(error.contains("chart requires kubeVersion: >=1.33.0-0"), "{error}");
     for version in ["1.33.0", "1.33.4-gke.1036000", "v1.37.2-eks-99d6cc0"] {
@@ -282,7 +282,7 @@ fn whole_numbers(value: Value) -> Value {
 }
 
 #[test]
-fn crds_are_the_files_and_stay_unless_told_otherwise() {
+fn crds_match_their_files_and_are_kept_by_default() {
     for (values, kept) in [(json!({}), true), (json!({ "crds": { "keep": false } }), false)] {
         let objects = Objects::render(&values);
         let mut count = 0;
@@ -304,7 +304,7 @@ fn crds_are_the_files_and_stay_unless_told_otherwise() {
 }
 
 #[test]
-fn replicas_are_kept_apart_as_asked() {
+fn pod_anti_affinity_follows_its_value() {
     let affinity = |mode: &str| -> Value {
         let objects = Objects::render(&json!({ "webhook": { "podAntiAffinity": mode } }));
         objects.get("Deployment", "belay-webhook")["spec"]["template"]["spec"]["affinity"].clone()
@@ -435,7 +435,7 @@ fn notes(values: &Value) -> String {
 }
 
 #[test]
-fn the_notes_say_how_to_opt_in_where_to_look_and_what_failure_means() {
+fn notes_explain_opt_in_status_and_failure_policy() {
     let default = notes(&json!({}));
     for part in [
         "kind: HandoverPolicy",
@@ -492,7 +492,7 @@ fn the_notes_say_how_to_opt_in_where_to_look_and_what_failure_means() {
 }
 
 #[test]
-fn the_notes_say_what_is_set_and_does_nothing() {
+fn notes_report_values_that_have_no_effect() {
     let values =
         json!({ "busyHints": { "presets": ["arc"] }, "evictionHold": { "defaultPolicy": { "namespaces": ["shop"] } } });
     let said = notes(&values);

@@ -11,7 +11,7 @@ use crate::chart;
 use crate::matrix;
 
 /// Kinds that are not built into Kubernetes. `live.rs` validates them with a real API server.
-const OF_OTHERS: &[(&str, &str)] = &[
+const THIRD_PARTY_KINDS: &[(&str, &str)] = &[
     ("monitoring.coreos.com/v1", "PodMonitor"),
     ("monitoring.coreos.com/v1", "ServiceMonitor"),
     ("monitoring.coreos.com/v1", "PrometheusRule"),
@@ -22,7 +22,7 @@ const OF_OTHERS: &[(&str, &str)] = &[
 /// The result of decoding one object with one Kubernetes version; see `tests/go/schemas/main.go`.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Verdict {
+struct DecodeResult {
     api_version: String,
     kind: String,
     name: String,
@@ -31,7 +31,7 @@ struct Verdict {
 }
 
 /// Decodes each manifest with every Kubernetes version, and returns the results by version.
-fn judge(manifests: &[String]) -> Vec<(String, Vec<Vec<Verdict>>)> {
+fn decode_all(manifests: &[String]) -> Vec<(String, Vec<Vec<DecodeResult>>)> {
     let programs = programs::schemas().expect("the programs can be built");
     let judged = programs.into_iter().map(|(version, program)| {
         let mut child = process::guarded(&program)
@@ -60,15 +60,15 @@ fn judge(manifests: &[String]) -> Vec<(String, Vec<Vec<Verdict>>)> {
 }
 
 #[test]
-fn every_kubernetes_version_knows_every_field_of_every_render() {
+fn every_version_accepts_every_render() {
     let cases = matrix::cases();
     let render = |case: &matrix::Case| chart::template(&case.values, &[]).unwrap_or_else(|error| panic!("{error}"));
     let manifests: Vec<String> = cases.iter().map(render).collect();
-    for (version, verdicts) in judge(&manifests) {
+    for (version, verdicts) in decode_all(&manifests) {
         for (case, verdicts) in cases.iter().zip(verdicts) {
             for verdict in verdicts {
-                let Verdict { api_version, kind, name, known, error } = verdict;
-                let of_others = OF_OTHERS.contains(&(api_version.as_str(), kind.as_str()));
+                let DecodeResult { api_version, kind, name, known, error } = verdict;
+                let of_others = THIRD_PARTY_KINDS.contains(&(api_version.as_str(), kind.as_str()));
                 assert_eq!(known, !of_others, "{version}: {}: {api_version} {kind}", case.name);
                 assert!(of_others || error.is_empty(), "{version}: {}: {kind}/{name}: {error}", case.name);
             }
@@ -77,10 +77,10 @@ fn every_kubernetes_version_knows_every_field_of_every_render() {
 }
 
 #[test]
-fn a_field_that_a_version_has_not_or_that_stands_twice_is_refused() {
+fn unknown_and_duplicate_fields_are_rejected() {
     const HEAD: &str = "apiVersion: v1\nkind: Service\nmetadata: {name: web}\nspec:\n  type: ClusterIP\n";
     let manifests = [format!("{HEAD}  clusterip: None\n"), format!("{HEAD}  type: ClusterIP\n"), HEAD.to_owned()];
-    for (version, verdicts) in judge(&manifests) {
+    for (version, verdicts) in decode_all(&manifests) {
         let errors: Vec<&str> = verdicts.iter().map(|verdicts| verdicts[0].error.as_str()).collect();
         assert!(errors[0].contains("unknown field \"spec.clusterip\""), "{version}: {errors:?}");
         assert!(errors[1].contains("already set"), "{version}: {errors:?}");
@@ -95,7 +95,7 @@ fn a_field_that_a_version_has_not_or_that_stands_twice_is_refused() {
         pod.to_string()
     };
     let manifests = [with("hostnameOverride", json!("x")), with("evictionResponders", json!([]))];
-    let knows: Vec<Vec<bool>> = judge(&manifests)
+    let knows: Vec<Vec<bool>> = decode_all(&manifests)
         .into_iter()
         .map(|(_, verdicts)| verdicts.iter().map(|verdicts| verdicts[0].error.is_empty()).collect())
         .collect();

@@ -18,14 +18,14 @@ const NAMESPACE: &str = "earlier-system";
 
 /// The pod template fields that can differ from the earlier manifest. Each difference restarts all pods on upgrade, so
 /// document the reason for any entry that you add. The checksum differs because the configuration file has new keys.
-const DUE: &[&str] = &[
+const ALLOWED_CHANGES: &[&str] = &[
     "/metadata/annotations/checksum~1config",
     // The earlier limit is too low for the initial list of 50,000 pods.
     "/spec/containers/0/resources/limits/memory",
 ];
 
 /// The environment variables that the earlier manifest does not set.
-const DUE_VARIABLES: &[&str] = &["BELAY_VALIDATING_CONFIGURATION", "BELAY_STANDBY_PODS"];
+const ADDED_VARIABLES: &[&str] = &["BELAY_VALIDATING_CONFIGURATION", "BELAY_STANDBY_PODS"];
 
 fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("upgrade")
@@ -42,28 +42,28 @@ fn manifest() -> String {
 }
 
 /// Renders the current chart with the same values.
-fn present() -> Objects {
+fn render_current() -> Objects {
     let manifest = chart::template(&values(), &["--namespace", NAMESPACE, "--no-hooks"]);
-    Objects::of(chart::parse(&manifest.unwrap_or_else(|error| panic!("the values are refused: {error}"))))
+    Objects::new(chart::parse(&manifest.unwrap_or_else(|error| panic!("the values are refused: {error}"))))
 }
 
 /// Returns a Deployment's pod template without the fields that can differ.
 fn template(deployment: &Value) -> Value {
     let mut template = deployment["spec"]["template"].clone();
-    for pointer in DUE {
+    for pointer in ALLOWED_CHANGES {
         if let Some(place) = template.pointer_mut(pointer) {
             *place = Value::Null;
         }
     }
     if let Some(variables) = template.pointer_mut("/spec/containers/0/env").and_then(Value::as_array_mut) {
-        variables.retain(|variable| !DUE_VARIABLES.iter().any(|due| variable["name"] == *due));
+        variables.retain(|variable| !ADDED_VARIABLES.iter().any(|due| variable["name"] == *due));
     }
     template
 }
 
 #[test]
-fn nothing_that_was_installed_goes_and_no_pod_differs_without_a_reason() {
-    let (before, after) = (Objects::of(chart::parse(&manifest())), present());
+fn upgrade_keeps_objects_and_pod_templates() {
+    let (before, after) = (Objects::new(chart::parse(&manifest())), render_current());
     let kept = after.names();
     let gone: Vec<String> = before.names().into_iter().filter(|name| !kept.contains(name)).collect();
     assert_eq!(gone, [] as [String; 0]);
@@ -78,9 +78,9 @@ fn nothing_that_was_installed_goes_and_no_pod_differs_without_a_reason() {
 }
 
 #[test]
-fn the_program_reads_the_earlier_configuration() {
-    let before = Objects::of(chart::parse(&manifest()));
-    let config = program::read_of(before.get("ConfigMap", "earlier-config"));
+fn belay_reads_the_earlier_configuration() {
+    let before = Objects::new(chart::parse(&manifest()));
+    let config = program::parse_config_map(before.get("ConfigMap", "earlier-config"));
     assert_eq!(config.eviction_hold.default_policy.namespaces, ["shop"]);
     assert_eq!(config.deletion_cost.node_pools, ["general"]);
 }
@@ -118,14 +118,14 @@ async fn revisions(ns: &Namespace) -> anyhow::Result<Vec<String>> {
 }
 
 #[test]
-fn an_upgrade_restarts_the_pods_for_a_changed_configuration_and_for_nothing_else() {
+fn upgrade_restarts_pods_only_if_configuration_changed() {
     assert!(!manifest().contains("{{"));
     let config = |objects: &Objects| objects.get("ConfigMap", "earlier-config")["data"]["config.yaml"].clone();
-    let present_config = config(&present());
-    let is_due = config(&Objects::of(chart::parse(&manifest()))) != present_config;
+    let present_config = config(&render_current());
+    let is_due = config(&Objects::new(chart::parse(&manifest()))) != present_config;
     world::test("chart-earlier", async |ns: &Namespace| {
         let cluster = ns.cluster();
-        let earlier = cluster.control_plane().folder().join("earlier-chart");
+        let earlier = cluster.control_plane().work_dir().join("earlier-chart");
         earlier_chart(&earlier)?;
         let (earlier, present) = (earlier.display().to_string(), chart::folder().display().to_string());
         let here = ["belay", "--namespace", NAMESPACE, "--no-hooks"];

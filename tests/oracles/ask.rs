@@ -27,7 +27,7 @@ pub(crate) struct Pod {
 
 impl Pod {
     /// Converts a pod, with `cost` as its deletion cost annotation.
-    pub(crate) fn of(pod: &CostPod, cost: Option<String>) -> Self {
+    pub(crate) fn from_cost_pod(pod: &CostPod, cost: Option<String>) -> Self {
         let (ready, ready_since) = match pod.readiness {
             Readiness::Ready(since) => (true, since),
             Readiness::NotReady(since) => (false, since),

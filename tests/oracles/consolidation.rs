@@ -22,11 +22,11 @@ fn pair() -> Snapshot {
 }
 
 fn pod(snapshot: &mut Snapshot) -> &mut Value {
-    snapshot.the("Pod", "web-0")
+    snapshot.object_mut("Pod", "web-0")
 }
 
 fn pool(snapshot: &mut Snapshot) -> &mut Value {
-    snapshot.the("NodePool", "general")
+    snapshot.object_mut("NodePool", "general")
 }
 
 /// Returns a PodDisruptionBudget that allows no disruptions.
@@ -52,17 +52,17 @@ fn do_not_disrupt(snapshot: &mut Snapshot, value: &str) {
 }
 
 /// Returns an anti-affinity term that keeps the Deployment's pods on different nodes.
-pub(crate) fn apart() -> Value {
+pub(crate) fn anti_affinity_term() -> Value {
     json!({"labelSelector": {"matchLabels": {"app": "web"}}, "topologyKey": "kubernetes.io/hostname"})
 }
 
 fn prefer_apart(snapshot: &mut Snapshot) {
     pod(snapshot)["spec"]["affinity"] = json!({"podAntiAffinity": {
-        "preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 1, "podAffinityTerm": apart()}],
+        "preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 1, "podAffinityTerm": anti_affinity_term()}],
     }});
 }
 
-pub(crate) fn in_words(command: Option<&Command>) -> String {
+pub(crate) fn describe_command(command: Option<&Command>) -> String {
     let Some(command) = command else { return "nothing".to_owned() };
     let nodes = command.nodes.join(" ");
     let by = command.instance_types.join(" ");
@@ -102,19 +102,19 @@ const CASES: &[Case] = &[
     ("an invalid do-not-disrupt value", |s| do_not_disrupt(s, "yes"), "delete node-a"),
     (
         "a do-not-disrupt node",
-        |s| s.the("Node", "node-a")["metadata"]["annotations"]["karpenter.sh/do-not-disrupt"] = "true".into(),
+        |s| s.object_mut("Node", "node-a")["metadata"]["annotations"]["karpenter.sh/do-not-disrupt"] = "true".into(),
         "delete node-b",
     ),
     (
         "a destination that is not initialized",
-        |s| s.the("Node", "node-b")["metadata"]["labels"]["karpenter.sh/initialized"] = "false".into(),
+        |s| s.object_mut("Node", "node-b")["metadata"]["labels"]["karpenter.sh/initialized"] = "false".into(),
         "nothing",
     ),
     (
         "a destination with a recent pod event",
         |s| {
             pool(s)["spec"]["disruption"]["consolidateAfter"] = "1m".into();
-            s.the("NodeClaim", "general-node-b")["status"]["lastPodEventTime"] = "2026-12-24T11:59:30Z".into();
+            s.object_mut("NodeClaim", "general-node-b")["status"]["lastPodEventTime"] = "2026-12-24T11:59:30Z".into();
         },
         "replace node-a by c.2 m.2 r.2 c.4",
     ),
@@ -148,7 +148,7 @@ const CASES: &[Case] = &[
         "required pod anti-affinity",
         |s| {
             pod(s)["spec"]["affinity"] =
-                json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [apart()]}});
+                json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [anti_affinity_term()]}});
         },
         "replace node-a by c.2 m.2 r.2 c.4",
     ),
@@ -217,14 +217,14 @@ const CASES: &[Case] = &[
 ];
 
 #[test]
-fn karpenter_does_what_its_own_tests_say() {
+fn oracle_matches_karpenter_test_cases() {
     let mut karpenter = Karpenter::start();
     let mut wrong = Vec::new();
     for (what, change, expected) in CASES {
         let mut snapshot = pair();
         change(&mut snapshot);
         let answer = karpenter.decide(&snapshot, 1);
-        let found = in_words(answer.command.as_ref());
+        let found = describe_command(answer.command.as_ref());
         if found != *expected {
             wrong.push(format!("{what}: {found}, not {expected}; {:?}", answer.notes));
         }
@@ -233,7 +233,7 @@ fn karpenter_does_what_its_own_tests_say() {
 }
 
 #[test]
-fn candidates_with_the_same_ratio_are_told_in_the_order_of_their_names() {
+fn candidates_with_equal_ratio_are_sorted_by_name() {
     let mut snapshot = Snapshot::empty();
     snapshot.add_pool("general");
     for number in (0..40).rev() {
@@ -250,14 +250,14 @@ fn candidates_with_the_same_ratio_are_told_in_the_order_of_their_names() {
 }
 
 #[test]
-fn a_decision_on_a_grid_is_measured() {
+fn oracle_measures_decision_time() {
     let Measured { multi, single, command } = Karpenter::start().measure(&grid(10, 10, 3), 3);
     println!("10 nodes: multi-node {multi:?}, single-node {single:?}");
     assert!(command.is_some() && !multi.is_zero() && !single.is_zero());
 }
 
 #[test]
-fn what_the_order_of_pools_decides_is_told_as_open() {
+fn oracle_reports_commands_for_every_pool_order() {
     let mut snapshot = Snapshot::empty();
     for pool in ["web", "batch", "rest"] {
         let requirement = json!({"key": "node.kubernetes.io/instance-type", "operator": "In", "values": ["m.4"]});
@@ -266,15 +266,15 @@ fn what_the_order_of_pools_decides_is_told_as_open() {
         snapshot.add_node(&format!("{pool}-0"), pool, "m.4", "zone-a");
         snapshot.add_pod(pool, 0, &format!("{pool}-0"), 1_950);
     }
-    snapshot.the("Node", "rest-0")["metadata"]["annotations"]["karpenter.sh/do-not-disrupt"] = "true".into();
+    snapshot.object_mut("Node", "rest-0")["metadata"]["annotations"]["karpenter.sh/do-not-disrupt"] = "true".into();
     let answer = Karpenter::start().decide(&snapshot, 1);
-    assert_eq!(in_words(answer.command.as_ref()), "delete batch-0");
-    let all: Vec<String> = answer.commands.iter().map(|command| in_words(command.as_ref())).collect();
+    assert_eq!(describe_command(answer.command.as_ref()), "delete batch-0");
+    let all: Vec<String> = answer.commands.iter().map(|command| describe_command(command.as_ref())).collect();
     assert_eq!(all, ["delete batch-0", "delete web-0"]);
 }
 
 #[test]
-fn something_can_go_in_many_snapshots_and_nothing_in_some() {
+fn generated_snapshots_cover_every_decision_kind() {
     const SNAPSHOTS: usize = 200;
     let mut chance = chance();
     let mut karpenter = Karpenter::start();

@@ -5,7 +5,7 @@ use belay_simulate::objects::{DaemonSet, Node};
 use belay_simulate::template::templates;
 use belay_simulate::{Builder, Options};
 use belay_test_programs as programs;
-use belay_testing::chance::Chance;
+use belay_testing::chance::SeededRng;
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
@@ -28,44 +28,45 @@ const TAINTS: [&str; 8] = [
 ];
 const EFFECTS: [&str; 3] = ["NoSchedule", "NoExecute", "PreferNoSchedule"];
 
-fn several(chance: &mut Chance, most: usize, one: impl Fn(&mut Chance) -> Value) -> Vec<Value> {
+fn several(chance: &mut SeededRng, most: usize, one: impl Fn(&mut SeededRng) -> Value) -> Vec<Value> {
     (0..chance.below(most + 1)).map(|_| one(chance)).collect()
 }
 
-fn labels(chance: &mut Chance, most: usize) -> Map<String, Value> {
-    (0..chance.below(most + 1)).map(|_| (chance.of(&KEYS).to_owned(), chance.of(&VALUES).into())).collect()
+fn labels(chance: &mut SeededRng, most: usize) -> Map<String, Value> {
+    (0..chance.below(most + 1)).map(|_| (chance.choose(&KEYS).to_owned(), chance.choose(&VALUES).into())).collect()
 }
 
-fn node(chance: &mut Chance, name: &str) -> Value {
+fn node(chance: &mut SeededRng, name: &str) -> Value {
     let taints = several(
         chance,
         2,
-        |chance| json!({"key": chance.of(&TAINTS), "value": chance.of(&["", "1"]), "effect": chance.of(&EFFECTS)}),
+        |chance| json!({"key": chance.choose(&TAINTS), "value": chance.choose(&["", "1"]), "effect": chance.choose(&EFFECTS)}),
     );
     json!({"metadata": {"name": name, "labels": labels(chance, 5)}, "spec": {"taints": taints}, "status": {"allocatable": {"pods": "10"}}})
 }
 
-fn term(chance: &mut Chance) -> Value {
+fn term(chance: &mut SeededRng) -> Value {
     let expressions = several(chance, 2, |chance| {
-        let operator = chance.of(&["In", "In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt"]);
+        let operator = chance.choose(&["In", "In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt"]);
         let values = match operator {
-            "In" | "NotIn" => vec![chance.of(&VALUES), chance.of(&VALUES)],
-            "Gt" | "Lt" => vec![chance.of(&["1", "3", "many"])],
+            "In" | "NotIn" => vec![chance.choose(&VALUES), chance.choose(&VALUES)],
+            "Gt" | "Lt" => vec![chance.choose(&["1", "3", "many"])],
             _ => Vec::new(),
         };
-        json!({"key": chance.of(&KEYS), "operator": operator, "values": values})
+        json!({"key": chance.choose(&KEYS), "operator": operator, "values": values})
     });
-    let field = json!({"key": "metadata.name", "operator": chance.of(&["In", "NotIn"]), "values": [chance.of(&NODES)]});
+    let field =
+        json!({"key": "metadata.name", "operator": chance.choose(&["In", "NotIn"]), "values": [chance.choose(&NODES)]});
     json!({"matchExpressions": expressions, "matchFields": Vec::from_iter(chance.one_in(6).then_some(field))})
 }
 
-fn daemon_set(chance: &mut Chance) -> Value {
+fn daemon_set(chance: &mut SeededRng) -> Value {
     let tolerations = several(chance, 3, |chance| {
-        let effect = chance.of(&["", "", "NoSchedule", "NoExecute"]);
+        let effect = chance.choose(&["", "", "NoSchedule", "NoExecute"]);
         match chance.below(8) {
             0 => json!({"operator": "Exists", "effect": effect}),
-            1..=3 => json!({"key": chance.of(&TAINTS), "operator": "Exists", "effect": effect}),
-            _ => json!({"key": chance.of(&TAINTS), "value": chance.of(&["", "1"]), "effect": effect}),
+            1..=3 => json!({"key": chance.choose(&TAINTS), "operator": "Exists", "effect": effect}),
+            _ => json!({"key": chance.choose(&TAINTS), "value": chance.choose(&["", "1"]), "effect": effect}),
         }
     });
     let mut spec = json!({"tolerations": tolerations, "hostNetwork": chance.one_in(3)});
@@ -82,7 +83,7 @@ fn daemon_set(chance: &mut Chance) -> Value {
         spec["affinity"]["nodeAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"] = wish;
     }
     if chance.one_in(12) {
-        spec["nodeName"] = chance.of(&NODES).into();
+        spec["nodeName"] = chance.choose(&NODES).into();
     }
     json!({"metadata": {"name": "agent", "namespace": "system"}, "spec": {"template": {"spec": spec}}})
 }
@@ -90,13 +91,13 @@ fn daemon_set(chance: &mut Chance) -> Value {
 fn builder(nodes: &[Value]) -> Builder {
     let mut builder = Builder::default();
     for node in nodes {
-        builder.take(serde_json::from_value::<Node>(node.clone()).expect("a node").into());
+        builder.add_object(serde_json::from_value::<Node>(node.clone()).expect("a node").into());
     }
     builder
 }
 
 /// Runs `compare` on generated cases, and checks that both outcomes (pod and no pod) are frequent.
-fn agree(mut compare: impl FnMut(&mut Upstream, &Value, &[Value]) -> usize) {
+fn compare_generated_cases(mut compare: impl FnMut(&mut Upstream, &Value, &[Value]) -> usize) {
     let (mut chance, mut controller) =
         (chance(), Upstream::start(&programs::daemon_placement().expect("it can be built")));
     let wanted = (0..CASES)
@@ -106,8 +107,8 @@ fn agree(mut compare: impl FnMut(&mut Upstream, &Value, &[Value]) -> usize) {
 }
 
 #[test]
-fn the_nodes_that_exist_get_a_pod_where_the_controller_wants_one() {
-    agree(|controller, set, nodes| {
+fn placement_on_existing_nodes_matches_controller() {
+    compare_generated_cases(|controller, set, nodes| {
         let wanted: Vec<String> = controller.ask(&json!({"daemonSet": set, "nodes": nodes}));
         let daemon_sets = vec![serde_json::from_value(set.clone()).expect("a DaemonSet")];
         let question = FitQuery { daemon_sets, has_manifests: true, ..FitQuery::default() };
@@ -119,10 +120,10 @@ fn the_nodes_that_exist_get_a_pod_where_the_controller_wants_one() {
 }
 
 #[test]
-fn a_template_has_a_pod_where_the_controller_wants_one_on_a_node_of_its_labels_and_taints() {
-    agree(|controller, set, nodes| {
+fn placement_on_node_templates_matches_controller() {
+    compare_generated_cases(|controller, set, nodes| {
         let mut builder = builder(nodes);
-        builder.take(serde_json::from_value::<DaemonSet>(set.clone()).expect("a DaemonSet").into());
+        builder.add_object(serde_json::from_value::<DaemonSet>(set.clone()).expect("a DaemonSet").into());
         let report = templates(builder, Timestamp::UNIX_EPOCH, Options::default(), &NODES.map(str::to_owned))
             .expect("an answer");
         let fresh = report.templates.iter().map(|one| {

@@ -14,10 +14,10 @@ use belay_oracles::allocators::{Case, Kubernetes, Outcome, Placement};
 const CASES: usize = 300;
 
 /// How often each feature must occur, both in pods that get their devices and in pods that do not.
-const ENOUGH: usize = 10;
+const MIN_OCCURRENCES: usize = 10;
 
 /// ResourceClaim features, each identified by a substring of the claim's JSON.
-const OF_CLAIMS: [&str; 8] = [
+const CLAIM_FEATURES: [&str; 8] = [
     "\"All\"",
     "adminAccess",
     "capacity\":",
@@ -29,7 +29,7 @@ const OF_CLAIMS: [&str; 8] = [
 ];
 
 /// Cluster features, identified in the same way.
-const OF_CLUSTERS: [&str; 16] = [
+const CLUSTER_FEATURES: [&str; 16] = [
     "allNodes",
     "allowMultipleAllocations",
     "bindingConditions",
@@ -50,15 +50,15 @@ const OF_CLUSTERS: [&str; 16] = [
 
 fn features(case: &Value, cluster: &str, pod: &Value) -> Vec<String> {
     let claims = pod["claims"].to_string();
-    let named = OF_CLAIMS.iter().filter(|text| claims.contains(**text));
+    let named = CLAIM_FEATURES.iter().filter(|text| claims.contains(**text));
     let named =
-        named.chain(OF_CLUSTERS.iter().filter(|text| cluster.contains(**text))).map(|text| text.replace('"', ""));
+        named.chain(CLUSTER_FEATURES.iter().filter(|text| cluster.contains(**text))).map(|text| text.replace('"', ""));
     let gates = case["gates"].as_object().expect("gates").iter().map(|(gate, on)| format!("{gate}={on}"));
     named.chain(gates).chain(pod["claims"].get(1).map(|_| "several claims".to_owned())).collect()
 }
 
 #[test]
-fn pods_get_the_very_devices_that_kube_scheduler_gives_them() {
+fn allocated_devices_match_kube_scheduler() {
     let cases = std::env::var("BELAY_ORACLE_DEVICES").map_or(CASES, |cases| cases.parse().expect("a number"));
     let (mut chance, mut kubernetes) = (chance(), Kubernetes::start());
     let mut outcomes: BTreeMap<Outcome, usize> = BTreeMap::new();
@@ -66,7 +66,7 @@ fn pods_get_the_very_devices_that_kube_scheduler_gives_them() {
     let mut met: BTreeMap<String, [usize; 2]> = BTreeMap::new();
     for number in 0..cases {
         let case = cases::case(&mut chance);
-        let (ours, (theirs, _)) = (Case::of(&case).place(), kubernetes.place(&case));
+        let (ours, (theirs, _)) = (Case::from_json(&case).place(), kubernetes.place(&case));
 
         let cluster = format!("{}{}{}", case["slices"], case["rules"], case["held"]);
         for (place, (ours, theirs)) in ours.iter().zip(&theirs).enumerate() {
@@ -75,17 +75,25 @@ fn pods_get_the_very_devices_that_kube_scheduler_gives_them() {
                 *outcomes_of_hard.entry(ours.outcome).or_default() += 1;
                 break;
             }
-            assert!(ours.is_like(theirs), "pod {place} of case {number}:\n{case}\nours: {ours:?}\ntheirs: {theirs:?}");
+            assert!(
+                ours.is_equivalent(theirs),
+                "pod {place} of case {number}:\n{case}\nours: {ours:?}\ntheirs: {theirs:?}"
+            );
             for feature in features(&case, &cluster, &case["pods"][place]) {
                 met.entry(feature).or_default()[usize::from(ours.outcome != Outcome::Allocated)] += 1;
             }
         }
     }
-    println!("{cases} clusters, pod outcomes: {outcomes:?}; Belay's outcomes if upstream gave up: {outcomes_of_hard:?}");
+    println!(
+        "{cases} clusters, pod outcomes: {outcomes:?}; Belay's outcomes if upstream gave up: {outcomes_of_hard:?}"
+    );
     println!("pods per feature [allocated, not allocated]: {met:?}");
-    assert_eq!(met.len(), OF_CLAIMS.len() + OF_CLUSTERS.len() + 2 * belay_simulate::devices::Features::GATES.len() + 1);
+    assert_eq!(
+        met.len(),
+        CLAIM_FEATURES.len() + CLUSTER_FEATURES.len() + 2 * belay_simulate::devices::Features::GATES.len() + 1
+    );
     for (feature, times) in met {
-        assert!(times.iter().all(|times| *times >= ENOUGH), "{feature} occurs too rarely: {times:?}");
+        assert!(times.iter().all(|times| *times >= MIN_OCCURRENCES), "{feature} occurs too rarely: {times:?}");
     }
     assert!(outcomes.get(&Outcome::GivenUp).is_none_or(|pods| pods * 10 < cases), "{outcomes:?}");
 }
@@ -113,10 +121,10 @@ fn partitions(requests: &[Value]) -> Value {
 
 // Belay differs on purpose: upstream consumes counters for admin access (kubernetes/kubernetes#140729).
 #[test]
-fn admin_access_takes_no_counters_which_it_does_in_kubernetes_140729() {
+fn admin_access_consumes_no_counters_unlike_upstream() {
     let monitor = json!({"deviceClassName": "any", "allocationMode": "All", "adminAccess": true});
     let case = partitions(&[monitor]);
     let outcome = |placements: &[Placement]| (placements[0].outcome, placements[0].devices().count());
-    assert_eq!(outcome(&Case::of(&case).place()), (Outcome::Allocated, 2));
+    assert_eq!(outcome(&Case::from_json(&case).place()), (Outcome::Allocated, 2));
     assert_eq!(outcome(&Kubernetes::start().place(&case).0), (Outcome::Refused, 0), "upstream has fixed this");
 }

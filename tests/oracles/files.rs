@@ -13,12 +13,12 @@ fn status(cluster: &belay_simulate::Cluster) -> Value {
 }
 
 /// Writes a cluster as a snapshot, reads it back, and returns its plan.
-fn through_a_file(cluster: &Cluster, snapshot: &Snapshot) -> Value {
+fn plan_after_round_trip(cluster: &Cluster, snapshot: &Snapshot) -> Value {
     let mut file = Vec::new();
     cluster.write(&mut file).expect("writing to memory succeeds");
     let mut builder = planned::builder(snapshot);
-    let read = Cluster::of_text("snapshot", &*file).expect("a snapshot");
-    read.give(&mut |object| builder.take(object)).expect("objects");
+    let read = Cluster::from_reader("snapshot", &*file).expect("a snapshot");
+    read.for_each_object(&mut |object| builder.add_object(object)).expect("objects");
     status(&planned::finish(builder, snapshot))
 }
 
@@ -42,15 +42,15 @@ fn without_names(value: &mut Value, key: &str, seen: &mut Vec<String>) {
 }
 
 #[test]
-fn a_snapshot_has_the_plan_of_its_cluster_and_under_other_names_the_same_but_for_them() {
+fn snapshot_and_anonymization_preserve_plan() {
     let mut chance = chance();
     for recipe in std::iter::repeat_with(|| Recipe::draw(&mut chance)).take(150) {
         let snapshot = recipe.snapshot();
         let mut expected = status(&planned::cluster(&snapshot));
         let dump = json!({"apiVersion": "v1", "kind": "List", "items": snapshot.objects}).to_string();
-        let cluster = Cluster::of_text("dump", dump.as_bytes()).expect("a list");
-        assert_eq!(through_a_file(&cluster, &snapshot), expected, "{recipe:?}");
-        let mut anonymous = through_a_file(&cluster.anonymised().expect("no configuration"), &snapshot);
+        let cluster = Cluster::from_reader("dump", dump.as_bytes()).expect("a list");
+        assert_eq!(plan_after_round_trip(&cluster, &snapshot), expected, "{recipe:?}");
+        let mut anonymous = plan_after_round_trip(&cluster.anonymised().expect("no configuration"), &snapshot);
         without_names(&mut anonymous, "", &mut Vec::new());
         without_names(&mut expected, "", &mut Vec::new());
         assert!(anonymous == expected, "{recipe:?}\n{anonymous}\n{expected}");

@@ -19,17 +19,17 @@ fn cluster() -> Snapshot {
 }
 
 fn web(snapshot: &mut Snapshot) -> &mut Value {
-    snapshot.the("Pod", "web-0")
+    snapshot.object_mut("Pod", "web-0")
 }
 
 fn node(snapshot: &mut Snapshot) -> &mut Value {
-    snapshot.the("Node", "node-b")
+    snapshot.object_mut("Node", "node-b")
 }
 
 /// Mounts the same volume in each of these pods.
 fn volume(snapshot: &mut Snapshot, pods: &[&str], mode: &str, source: &Value) {
     for pod in pods {
-        snapshot.the("Pod", pod)["spec"]["volumes"] =
+        snapshot.object_mut("Pod", pod)["spec"]["volumes"] =
             json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]);
     }
     snapshot.add(json!({
@@ -52,7 +52,7 @@ fn volume(snapshot: &mut Snapshot, pods: &[&str], mode: &str, source: &Value) {
     snapshot.add(json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "data"}, "spec": spec}));
 }
 
-fn together(topology_key: &str) -> Value {
+fn affinity_terms(topology_key: &str) -> Value {
     json!([{"labelSelector": {"matchLabels": {"app": "web"}}, "topologyKey": topology_key}])
 }
 
@@ -91,7 +91,7 @@ const CASES: &[Case] = &[
     (
         "a host port conflict",
         |s| {
-            for pod in s.of_mut("Pod") {
+            for pod in s.of_kind_mut("Pod") {
                 pod["spec"]["containers"][0]["ports"] = json!([{"containerPort": 80, "hostPort": 80}]);
             }
         },
@@ -114,15 +114,15 @@ const CASES: &[Case] = &[
         "the pod's anti-affinity",
         |s| {
             web(s)["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
-                together("kubernetes.io/hostname");
+                affinity_terms("kubernetes.io/hostname");
         },
         Ok(["", "InterPodAffinity"]),
     ),
     (
         "another pod's anti-affinity",
         |s| {
-            s.the("Pod", "web-1")["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
-                together("kubernetes.io/hostname");
+            s.object_mut("Pod", "web-1")["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
+                affinity_terms("kubernetes.io/hostname");
         },
         Ok(["", "InterPodAffinity"]),
     ),
@@ -130,7 +130,7 @@ const CASES: &[Case] = &[
         "pod affinity",
         |s| {
             web(s)["spec"]["affinity"]["podAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
-                together("topology.kubernetes.io/zone");
+                affinity_terms("topology.kubernetes.io/zone");
         },
         Ok(["InterPodAffinity", ""]),
     ),
@@ -198,7 +198,7 @@ fn refused(by: &[(&str, &str)]) -> Verdict {
 }
 
 #[test]
-fn each_plugin_refuses_what_its_own_tests_say() {
+fn oracle_matches_scheduler_plugin_test_cases() {
     let mut scheduler = Scheduler::start();
     let mut wrong = Vec::new();
     for (what, change, expected) in CASES {
@@ -217,9 +217,9 @@ fn each_plugin_refuses_what_its_own_tests_say() {
 }
 
 #[test]
-fn a_pod_that_was_placed_counts_for_the_next_one_and_its_old_node_is_gone() {
+fn later_steps_see_placed_pods_and_removed_nodes() {
     let mut snapshot = cluster();
-    for pod in snapshot.of_mut("Pod") {
+    for pod in snapshot.of_kind_mut("Pod") {
         pod["spec"]["containers"][0]["resources"]["requests"]["cpu"] = "2".into();
     }
     let steps = [step("web-0", Some("node-b")), step("web-1", Some("node-b"))];

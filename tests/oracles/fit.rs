@@ -15,7 +15,7 @@ use belay_oracles::snapshots::{Recipe, Snapshot, name};
 const SNAPSHOTS: usize = 150;
 
 /// Features for which Belay predicts a future state that the filters do not see.
-const OF_THE_FUTURE: [&str; 3] = ["uninitialized node", "deleting node", "daemon sets"];
+const PREDICTED_FEATURES: [&str; 3] = ["uninitialized node", "deleting node", "daemon sets"];
 
 /// Returns the kube-scheduler plugin that corresponds to a reason.
 fn plugin(reason: Reason) -> &'static str {
@@ -43,7 +43,7 @@ fn without_node(snapshot: &Snapshot, node: &str, cpu: Option<&str>) -> (Snapshot
         let owner = &pod["metadata"]["ownerReferences"][0]["kind"];
         pod["status"]["phase"] == "Running" && pod["metadata"]["deletionTimestamp"].is_null() && owner != "Node"
     };
-    for pod in snapshot.of_mut("Pod").filter(|pod| pod["spec"]["nodeName"] == node && comes_again(pod)) {
+    for pod in snapshot.of_kind_mut("Pod").filter(|pod| pod["spec"]["nodeName"] == node && comes_again(pod)) {
         (pod["spec"]["nodeName"], pod["status"]) = ("".into(), json!({"phase": "Pending"}));
         if let Some(cpu) = cpu {
             pod["spec"]["containers"][0]["resources"] = json!({"requests": {"cpu": cpu}});
@@ -53,10 +53,11 @@ fn without_node(snapshot: &Snapshot, node: &str, cpu: Option<&str>) -> (Snapshot
     (snapshot, pending)
 }
 
-fn ask(snapshot: &Snapshot, pod: &str) -> PodFit {
+fn fit_pod(snapshot: &Snapshot, pod: &str) -> PodFit {
     let (namespace, name) = pod.split_once('/').expect("a pod");
     let question = FitQuery { named: vec![(namespace.to_owned(), name.to_owned())], ..FitQuery::default() };
-    let report = fit(planned::filled(snapshot), snapshot.now.parse().expect("a time"), Options::default(), question);
+    let report =
+        fit(planned::populated_builder(snapshot), snapshot.now.parse().expect("a time"), Options::default(), question);
     report.expect("the pod exists").pods.remove(0)
 }
 
@@ -82,22 +83,22 @@ fn difference(answer: &PodFit, verdict: &Verdict, nodes: &[String]) -> Option<St
 }
 
 #[test]
-fn a_pod_is_put_where_no_filter_refuses_it_and_else_each_node_is_counted_for_the_plugin_that_does() {
+fn placements_and_rejection_counts_match_scheduler() {
     let snapshots = std::env::var("BELAY_ORACLE_SNAPSHOTS").map_or(SNAPSHOTS, |count| count.parse().expect("a number"));
     let (mut chance, mut scheduler, mut met) = (chance(), Scheduler::start(), BTreeSet::new());
     for _ in 0..snapshots {
         let mut recipe = Recipe::draw(&mut chance);
-        recipe.features.retain(|feature| !OF_THE_FUTURE.contains(&feature.name));
+        recipe.features.retain(|feature| !PREDICTED_FEATURES.contains(&feature.name));
         let snapshot = recipe.snapshot();
         let nodes = snapshot.names("Node");
         let (snapshot, pending) =
-            without_node(&snapshot, &nodes[chance.below(nodes.len())], chance.of(&[None, Some("3"), Some("7")]));
+            without_node(&snapshot, &nodes[chance.below(nodes.len())], chance.choose(&[None, Some("3"), Some("7")]));
         let steps: Vec<Step> = pending.into_iter().take(4).map(|pod| Step { pod, to: None }).collect();
         if steps.is_empty() {
             continue;
         }
         for (step, verdict) in steps.iter().zip(scheduler.place(&snapshot.objects, &[], &steps)) {
-            let answer = ask(&snapshot, &step.pod);
+            let answer = fit_pod(&snapshot, &step.pod);
             let difference = difference(&answer, &verdict, &snapshot.names("Node"));
             assert!(difference.is_none(), "{recipe:?}\n{}", difference.unwrap_or_default());
             met.extend(

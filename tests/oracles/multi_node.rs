@@ -4,7 +4,7 @@
 use belay_simulate::plan::Search;
 use serde_json::json;
 
-use crate::consolidation::{apart, in_words};
+use crate::consolidation::{anti_affinity_term, describe_command};
 use crate::plan::command;
 use crate::simulation::status;
 use belay_oracles::karpenter::Karpenter;
@@ -29,40 +29,40 @@ const CASES: &[Case] = &[
 /// Makes `count` nodes spot nodes, and allows new spot nodes. `gate` enables spot-to-spot consolidation.
 fn spot(snapshot: &mut Snapshot, count: usize, gate: bool) {
     snapshot.spot_to_spot = gate;
-    snapshot.the("NodePool", "general")["spec"]["template"]["spec"]["requirements"][0]["values"] =
+    snapshot.object_mut("NodePool", "general")["spec"]["template"]["spec"]["requirements"][0]["values"] =
         json!(["spot", "on-demand"]);
     for kind in ["Node", "NodeClaim"] {
-        for object in snapshot.of_mut(kind).take(count) {
+        for object in snapshot.of_kind_mut(kind).take(count) {
             object["metadata"]["labels"]["karpenter.sh/capacity-type"] = "spot".into();
         }
     }
 }
 
 fn budget(snapshot: &mut Snapshot, nodes: &str) {
-    snapshot.the("NodePool", "general")["spec"]["disruption"]["budgets"] = json!([{"nodes": nodes}]);
+    snapshot.object_mut("NodePool", "general")["spec"]["disruption"]["budgets"] = json!([{"nodes": nodes}]);
 }
 
 fn anti_affinity(snapshot: &mut Snapshot) {
-    for pod in snapshot.of_mut("Pod") {
+    for pod in snapshot.of_kind_mut("Pod") {
         pod["spec"]["affinity"] =
-            json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [apart()]}});
+            json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [anti_affinity_term()]}});
     }
 }
 
 fn spread(snapshot: &mut Snapshot) {
     for kind in ["Node", "NodeClaim"] {
-        for (object, zone) in snapshot.of_mut(kind).zip(["zone-a", "zone-b", "zone-c"]) {
+        for (object, zone) in snapshot.of_kind_mut(kind).zip(["zone-a", "zone-b", "zone-c"]) {
             object["metadata"]["labels"][ZONE] = zone.into();
         }
     }
-    for pod in snapshot.of_mut("Pod") {
+    for pod in snapshot.of_kind_mut("Pod") {
         pod["spec"]["topologySpreadConstraints"] = json!([{"maxSkew": 1, "topologyKey": ZONE,
             "whenUnsatisfiable": "DoNotSchedule", "labelSelector": {"matchLabels": {"app": "web"}}}]);
     }
 }
 
 #[test]
-fn karpenter_and_a_plan_by_prefixes_do_what_its_tests_of_several_nodes_say() {
+fn prefix_search_matches_karpenter_multi_node_cases() {
     let mut karpenter = Karpenter::start();
     for (what, (machine, nodes, cpu), change, expected) in CASES {
         let mut snapshot = Snapshot::empty();
@@ -77,7 +77,11 @@ fn karpenter_and_a_plan_by_prefixes_do_what_its_tests_of_several_nodes_say() {
         if let Some(command) = &mut theirs {
             command.nodes.sort();
         }
-        assert_eq!(in_words(theirs.as_ref()), *expected, "Karpenter: {what}");
-        assert_eq!(in_words(command(&status(&snapshot, Search::Prefixes)).as_ref()), *expected, "Belay: {what}");
+        assert_eq!(describe_command(theirs.as_ref()), *expected, "Karpenter: {what}");
+        assert_eq!(
+            describe_command(command(&status(&snapshot, Search::Prefixes)).as_ref()),
+            *expected,
+            "Belay: {what}"
+        );
     }
 }

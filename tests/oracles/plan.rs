@@ -67,8 +67,8 @@ pub(crate) fn difference(ours: Option<&Command>, theirs: Option<&Command>) -> Op
 pub(crate) fn candidates(snapshot: &Snapshot, status: &Value) -> BTreeSet<String> {
     let excluded: BTreeSet<&str> = entries(status, "excluded").filter_map(|entry| entry["node"].as_str()).collect();
     let made: BTreeSet<&str> =
-        snapshot.of("NodeClaim").filter_map(|claim| claim["status"]["nodeName"].as_str()).collect();
-    let nodes = snapshot.of("Node").map(name);
+        snapshot.of_kind("NodeClaim").filter_map(|claim| claim["status"]["nodeName"].as_str()).collect();
+    let nodes = snapshot.of_kind("Node").map(name);
     nodes.filter(|node| made.contains(node) && !excluded.contains(node)).map(str::to_owned).collect()
 }
 
@@ -86,10 +86,10 @@ pub(crate) fn count_reasons(status: &Value, counts: &mut BTreeMap<String, usize>
 }
 
 /// Converts Karpenter's decision to a plan status.
-pub(crate) fn of_karpenter(snapshot: &Snapshot, answer: &Answer) -> Value {
+pub(crate) fn from_karpenter(snapshot: &Snapshot, answer: &Answer) -> Value {
     let is_candidate = |node: &str| answer.candidates.iter().any(|candidate| candidate.name == node);
     let excluded: Vec<Value> = snapshot
-        .of("Node")
+        .of_kind("Node")
         .map(name)
         .filter(|node| !is_candidate(node))
         .map(|node| json!({"node": node, "reason": "Karpenter", "message": answer.notes.get(node)}))

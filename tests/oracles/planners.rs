@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 
-use belay_testing::chance::Chance;
+use belay_testing::chance::SeededRng;
 use serde_json::{Value, json};
 
 use crate::chance::chance;
@@ -12,7 +12,7 @@ use belay_oracles::karpenter::Karpenter;
 use belay_oracles::snapshots::{FEATURES, Feature, Recipe, Snapshot};
 
 #[test]
-fn karpenter_itself_is_right_but_for_volumes_that_are_local_or_gone() {
+fn karpenter_passes_except_for_local_or_missing_volumes() {
     const SNAPSHOTS: usize = 150;
     let mut chance = chance();
     let (mut karpenter, mut referee) = (Karpenter::start(), Referee::start());
@@ -23,7 +23,7 @@ fn karpenter_itself_is_right_but_for_volumes_that_are_local_or_gone() {
         let answer = karpenter.decide(&snapshot, 1);
         commands += usize::from(answer.command.is_some());
         let has = |name| recipe.features.iter().any(|feature| feature.name == name);
-        match referee.judge(&snapshot, &plan::of_karpenter(&snapshot, &answer)) {
+        match referee.judge(&snapshot, &plan::from_karpenter(&snapshot, &answer)) {
             Verdict::Right => {}
             // Karpenter ignores the location of a local volume (volumetopology.go in Karpenter 1.15).
             Verdict::Refused(why) if why.contains("VolumeBinding") => refused += 1,
@@ -47,55 +47,55 @@ const FAULTS: &[Fault] = &[
         }
     }),
     ("budgets", |snapshot| {
-        for pool in snapshot.of_mut("NodePool") {
+        for pool in snapshot.of_kind_mut("NodePool") {
             pool["spec"]["disruption"]["budgets"] = json!([{"nodes": "100%"}]);
         }
     }),
     ("pod disruption budgets", |snapshot| snapshot.objects.retain(|object| object["kind"] != "PodDisruptionBudget")),
     ("zonal volumes", |snapshot| {
-        for volume in snapshot.of_mut("PersistentVolume") {
+        for volume in snapshot.of_kind_mut("PersistentVolume") {
             volume["spec"]["nodeAffinity"] = Value::Null;
         }
     }),
 ];
 
 #[test]
-fn a_planner_that_overlooks_something_is_told_by_a_small_cluster_with_it() {
+fn planner_bug_is_found_and_shrunk_to_small_cluster() {
     let karpenter = RefCell::new(Karpenter::start());
     let mut referee = Referee::start();
     for &(feature, overlook) in FAULTS {
         let planner = |snapshot: &Snapshot| {
             let mut seen = snapshot.clone();
             overlook(&mut seen);
-            plan::of_karpenter(snapshot, &karpenter.borrow_mut().decide(&seen, 1))
+            plan::from_karpenter(snapshot, &karpenter.borrow_mut().decide(&seen, 1))
         };
         let mut chance = chance();
         let others: Vec<&Feature> = FEATURES.iter().filter(|other| other.name != "local volumes").collect();
         let recipes = std::iter::repeat_with(|| {
-            let mut features = vec![chance.of(&others)];
+            let mut features = vec![chance.choose(&others)];
             features.extend(FEATURES.iter().filter(|one| one.name == feature));
-            Recipe { seed: chance.number(), features }
+            Recipe { seed: chance.next_u64(), features }
         });
-        let found = referee.hold(&planner, recipes.take(200), 1).1.pop().expect("the bug is found");
+        let found = referee.check_planner(&planner, recipes.take(200), 1).1.pop().expect("the bug is found");
         let features: Vec<&str> = found.recipe.features.iter().map(|feature| feature.name).collect();
         assert_eq!(features, [feature]);
-        assert!(found.snapshot.of("Node").count() <= 5, "{found}");
+        assert!(found.snapshot.of_kind("Node").count() <= 5, "{found}");
     }
 }
 
 /// Features that have no effect alone. Karpenter treats local, missing and single-pod volumes like any other volume,
 /// there are no preferences to ignore, and terminating StatefulSet pods count like other pods.
-const QUIET: [&str; 5] =
+const NO_EFFECT_ALONE: [&str; 5] =
     ["local volumes", "missing volumes", "preferences ignored", "stateful sets", "volumes of one pod"];
 
 #[test]
-fn each_feature_changes_what_karpenter_does() {
+fn each_feature_affects_karpenter_decision() {
     let mut karpenter = Karpenter::start();
     let mut quiet = Vec::new();
-    for feature in FEATURES.iter().filter(|feature| !QUIET.contains(&feature.name)) {
-        let mut chance = Chance::of_seed(1);
+    for feature in FEATURES.iter().filter(|feature| !NO_EFFECT_ALONE.contains(&feature.name)) {
+        let mut chance = SeededRng::from_seed(1);
         let changes = (0..60).any(|_| {
-            let mut recipe = Recipe { seed: chance.number(), features: vec![feature] };
+            let mut recipe = Recipe { seed: chance.next_u64(), features: vec![feature] };
             let with = karpenter.decide(&recipe.snapshot(), 1);
             recipe.features.clear();
             with.command != karpenter.decide(&recipe.snapshot(), 1).command

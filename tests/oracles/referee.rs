@@ -27,7 +27,7 @@ pub(crate) struct Tally {
     /// Snapshots whose plan has a command.
     pub(crate) commands: usize,
     /// Snapshots for which upstream is not a valid reference, for example because Karpenter would leave a pod pending.
-    pub(crate) open: usize,
+    pub(crate) inconclusive: usize,
     /// How often the planner reported each reason.
     pub(crate) reasons: BTreeMap<String, usize>,
     /// How many snapshots had each feature.
@@ -47,7 +47,7 @@ pub(crate) enum Verdict {
     /// The plan matches upstream.
     Right,
     /// Upstream is not a valid reference for this snapshot.
-    Open,
+    Inconclusive,
     /// kube-scheduler rejects one of the plan's moves, for this reason.
     Refused(String),
     /// The plan differs from Karpenter's decision, in this way.
@@ -63,10 +63,10 @@ impl Referee {
     pub(crate) fn judge(&mut self, snapshot: &Snapshot, status: &Value) -> Verdict {
         let answer = self.karpenter.decide(snapshot, TRIES[0]);
         if answer.waits {
-            return Verdict::Open;
+            return Verdict::Inconclusive;
         }
         let ours = plan::command(status);
-        if let Some(refusal) = ours.as_ref().and_then(|command| self.refusal(snapshot, command)) {
+        if let Some(refusal) = ours.as_ref().and_then(|command| self.rejected_move(snapshot, command)) {
             return Verdict::Refused(refusal);
         }
         let candidates = plan::candidates(snapshot, status);
@@ -88,10 +88,10 @@ impl Referee {
         if found(&answer) {
             return Verdict::Right;
         }
-        if answer.commands.iter().flatten().any(|command| self.refusal_now(snapshot, command).is_some())
+        if answer.commands.iter().flatten().any(|command| self.rejected_move_now(snapshot, command).is_some())
             || overlooks_zones(snapshot)
         {
-            return Verdict::Open;
+            return Verdict::Inconclusive;
         }
         let difference = plan::difference(ours.as_ref(), answer.command.as_ref()).unwrap_or_default();
         Verdict::Wrong(format!(
@@ -101,40 +101,42 @@ impl Referee {
     }
 
     /// Returns a move that kube-scheduler rejects in any pod order, both now and after terminating pods have exited.
-    pub(crate) fn refusal(&mut self, snapshot: &Snapshot, command: &Command) -> Option<String> {
-        self.refusal_now(snapshot, command)?;
+    pub(crate) fn rejected_move(&mut self, snapshot: &Snapshot, command: &Command) -> Option<String> {
+        self.rejected_move_now(snapshot, command)?;
         let is_stopping = |object: &Value| {
             let is_pod = object["kind"] == "Pod" && object["metadata"].get("deletionTimestamp").is_some();
             is_pod && !command.moves.contains_key(&path(object))
         };
-        self.refusal_now(&snapshot.without(is_stopping), command)
+        self.rejected_move_now(&snapshot.without(is_stopping), command)
     }
 
     /// Returns a move that kube-scheduler rejects now. A terminating pod still blocks other pods, which Karpenter ignores.
-    pub(crate) fn refusal_now(&mut self, snapshot: &Snapshot, command: &Command) -> Option<String> {
+    pub(crate) fn rejected_move_now(&mut self, snapshot: &Snapshot, command: &Command) -> Option<String> {
         let mut objects = snapshot.objects.clone();
         objects.extend(snapshot.new_node(NEW, &command.node_pool, &command.instance_types, &command.zones));
         // Pods on deleting nodes also move, and are not counted on any node.
-        let leaving = snapshot.of("NodeClaim").filter(|claim| claim["metadata"].get("deletionTimestamp").is_some());
+        let leaving =
+            snapshot.of_kind("NodeClaim").filter(|claim| claim["metadata"].get("deletionTimestamp").is_some());
         let leaving = leaving.filter_map(|claim| Some(claim["status"]["nodeName"].as_str()?.to_owned()));
         let gone: Vec<String> = command.nodes.iter().cloned().chain(leaving).collect();
         let step = |(pod, to): (&String, &String)| Step { pod: pod.clone(), to: Some(to.clone()) };
         let is_moved =
             |pod: &Value| pod["spec"]["nodeName"].as_str().is_some_and(|node| gone.iter().any(|one| one == node));
-        let mut others: Vec<String> = snapshot.of("Pod").filter(|pod| is_moved(pod)).map(path).collect();
+        let mut others: Vec<String> = snapshot.of_kind("Pod").filter(|pod| is_moved(pod)).map(path).collect();
         others.retain(|pod| !command.moves.contains_key(pod));
         let mut steps: Vec<Step> = command.moves.iter().map(step).collect();
         let mut refusal = None;
         for _ in 0..=steps.len() + others.len() {
             let verdicts = self.scheduler.place(&objects, &gone, &steps);
             let refused: Vec<Option<&String>> =
-                verdicts.iter().zip(&steps).map(|(one, step)| one.refuses(step)).collect();
+                verdicts.iter().zip(&steps).map(|(one, step)| one.rejecting_plugin(step)).collect();
             let first = refused.iter().position(Option::is_some)?;
-            refusal = Some(format!("{} rejects {:?}", refused[first].map_or("no plugin", |plugin| plugin), steps[first]));
+            refusal =
+                Some(format!("{} rejects {:?}", refused[first].map_or("no plugin", |plugin| plugin), steps[first]));
             // Constraints such as topology spread depend on the order, so move a pod that is schedulable now to the front.
             if let Some(good) = (first..steps.len()).rfind(|&at| refused[at].is_none()) {
                 steps[first..=good].rotate_right(1);
-            } else if let Some((other, step)) = self.way(&objects, &gone, &steps[..=first], &others) {
+            } else if let Some((other, step)) = self.place_sibling(&objects, &gone, &steps[..=first], &others) {
                 others.remove(other);
                 steps.insert(first, step);
             } else {
@@ -146,7 +148,13 @@ impl Referee {
 
     /// Picks a pod in `others` from the last step's workload, and places it as kube-scheduler would prefer: in the zone and
     /// on the node with the fewest pods of that workload.
-    fn way(&mut self, objects: &[Value], gone: &[String], steps: &[Step], others: &[String]) -> Option<(usize, Step)> {
+    fn place_sibling(
+        &mut self,
+        objects: &[Value],
+        gone: &[String],
+        steps: &[Step],
+        others: &[String],
+    ) -> Option<(usize, Step)> {
         let (last, before) = steps.split_last()?;
         let pod = |full: &str| objects.iter().find(|object| object["kind"] == "Pod" && path(object) == full);
         let app = |full: &str| pod(full).map(|pod| &pod["metadata"]["labels"]["app"]);
@@ -172,7 +180,7 @@ impl Referee {
 
     /// Checks a planner on these recipes, and stops after `patience` disagreements. For each disagreement, prints the
     /// smallest cluster that reproduces it.
-    pub(crate) fn hold(
+    pub(crate) fn check_planner(
         &mut self,
         planner: Planner<'_>,
         recipes: impl Iterator<Item = Recipe>,
@@ -185,9 +193,9 @@ impl Referee {
             let status = planner(&snapshot);
             match self.judge(&snapshot, &status) {
                 Verdict::Right => {}
-                Verdict::Open => tally.open += 1,
+                Verdict::Inconclusive => tally.inconclusive += 1,
                 Verdict::Refused(_) | Verdict::Wrong(_) => {
-                    let found = self.smallest(planner, &recipe);
+                    let found = self.shrink(planner, &recipe);
                     println!("snapshot {}: {found}", tally.snapshots);
                     disagreements.push(found);
                     if disagreements.len() == patience {
@@ -205,10 +213,10 @@ impl Referee {
         (tally, disagreements)
     }
 
-    fn smallest(&mut self, planner: Planner<'_>, recipe: &Recipe) -> Disagreement {
+    fn shrink(&mut self, planner: Planner<'_>, recipe: &Recipe) -> Disagreement {
         let mut wrong = |snapshot: &Snapshot| match self.judge(snapshot, &planner(snapshot)) {
             Verdict::Refused(why) | Verdict::Wrong(why) => Some(why),
-            Verdict::Right | Verdict::Open => None,
+            Verdict::Right | Verdict::Inconclusive => None,
         };
         let (recipe, snapshot) = recipe.shrink(&mut |snapshot| wrong(snapshot).is_some());
         let why = wrong(&snapshot).unwrap_or_else(|| "not reproducible: the result is nondeterministic".to_owned());
@@ -235,8 +243,9 @@ fn overlooks_zones(snapshot: &Snapshot) -> bool {
                 is_named == (requirement["operator"] == "In")
             })
     };
-    let mut zones = snapshot.of("Node").map(|node| &node["metadata"]["labels"][ZONE]);
-    snapshot.of("Pod").any(keeps_zone) && zones.any(|zone| !snapshot.of("NodePool").any(|pool| offers(pool, zone)))
+    let mut zones = snapshot.of_kind("Node").map(|node| &node["metadata"]["labels"][ZONE]);
+    snapshot.of_kind("Pod").any(keeps_zone)
+        && zones.any(|zone| !snapshot.of_kind("NodePool").any(|pool| offers(pool, zone)))
 }
 
 /// Returns `namespace/name`.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use belay_decide::cost::{CostOwner, CostPod, Readiness, removal};
 use belay_decide::ownership::Record;
 use belay_decide::view::PodPhase;
-use belay_testing::chance::Chance;
+use belay_testing::chance::SeededRng;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::ask::{self, Answer, Pod, Question};
@@ -48,7 +48,7 @@ struct Case {
 }
 
 /// Returns a time that is likely to equal other times, be close to them, or share their logarithmic age bucket.
-fn time(chance: &mut Chance) -> Timestamp {
+fn time(chance: &mut SeededRng) -> Timestamp {
     let age = match chance.below(8) {
         0 => SignedDuration::from_secs(3600),
         1 => SignedDuration::from_secs(3600 + chance.below(3) as i64),
@@ -63,14 +63,14 @@ fn time(chance: &mut Chance) -> Timestamp {
     NOW - age
 }
 
-fn pod(chance: &mut Chance, nodes: usize) -> CostPod {
+fn pod(chance: &mut SeededRng, nodes: usize) -> CostPod {
     let uid = chance.uid();
     let since = if chance.one_in(12) { None } else { Some(time(chance)) };
     let bound = !chance.one_in(10);
     let phase = match chance.below(12) {
         0 => PodPhase::Pending,
         1 => PodPhase::Unknown,
-        2 => chance.of(&[PodPhase::Succeeded, PodPhase::Failed]),
+        2 => chance.choose(&[PodPhase::Succeeded, PodPhase::Failed]),
         _ => PodPhase::Running,
     };
     CostPod {
@@ -93,7 +93,7 @@ fn pod(chance: &mut Chance, nodes: usize) -> CostPod {
     }
 }
 
-fn case(chance: &mut Chance) -> Case {
+fn case(chance: &mut SeededRng) -> Case {
     let nodes = 1 + chance.below(5);
     let count = if chance.one_in(10) { 20 + chance.below(30) } else { 2 + chance.below(12) };
     // The comparison can be cyclic if pods differ only in their timestamps.
@@ -111,13 +111,14 @@ fn case(chance: &mut Chance) -> Case {
             }
         }
     }
-    let costs = (0..count).map(|_| (costs_at_all && !chance.one_in(3)).then(|| chance.of(&COSTS).to_owned())).collect();
+    let costs =
+        (0..count).map(|_| (costs_at_all && !chance.one_in(3)).then(|| chance.choose(&COSTS).to_owned())).collect();
     Case { pods, costs, related }
 }
 
 /// Returns the smallest batches that Kubernetes' comparison allows. A batch ends where all earlier pods sort before all
 /// later pods.
-fn finest(answer: &Answer, active: &[usize]) -> Vec<Vec<usize>> {
+fn finest_batches(answer: &Answer, active: &[usize]) -> Vec<Vec<usize>> {
     let before = |one: usize, other: usize| answer.goes_before(active, one, other);
     let wins = |one: usize| active.iter().filter(|&&other| before(one, other)).count();
     let mut row = active.to_vec();
@@ -142,14 +143,15 @@ fn sorted(mut batches: Vec<Vec<usize>>) -> Vec<Vec<usize>> {
 }
 
 #[test]
-fn a_removal_order_is_predicted_as_exactly_as_kubernetes_determines_it() {
+fn predicted_removal_order_matches_kubernetes() {
     let mut chance = chance();
     let cases: Vec<Case> = (0..CASES).map(|_| case(&mut chance)).collect();
     let questions: Vec<Question> = cases
         .iter()
         .map(|case| {
-            let pods = case.pods.iter().zip(&case.costs).map(|(pod, cost)| Pod::of(pod, cost.clone())).collect();
-            Question::new(NOW, pods, case.related.iter().map(|pod| Pod::of(pod, None)).collect())
+            let pods =
+                case.pods.iter().zip(&case.costs).map(|(pod, cost)| Pod::from_cost_pod(pod, cost.clone())).collect();
+            Question::new(NOW, pods, case.related.iter().map(|pod| Pod::from_cost_pod(pod, None)).collect())
         })
         .collect();
     let mut seen: BTreeMap<&str, usize> = BTreeMap::new();
@@ -159,7 +161,7 @@ fn a_removal_order_is_predicted_as_exactly_as_kubernetes_determines_it() {
         let cost = |at: usize| CostOwner::read(case.costs[at].as_deref(), &Record::default()).effective();
         let predicted = removal::order(&pods, &related, cost, NOW);
         let active: Vec<usize> = (0..pods.len()).filter(|&at| pods[at].is_active()).collect();
-        assert_eq!(sorted(predicted.clone()), sorted(finest(&answer, &active)), "case {number}");
+        assert_eq!(sorted(predicted.clone()), sorted(finest_batches(&answer, &active)), "case {number}");
         let mut order = answer.order.into_iter();
         for batch in &predicted {
             let mut taken: Vec<usize> = order.by_ref().take(batch.len()).collect();

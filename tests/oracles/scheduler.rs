@@ -29,7 +29,7 @@ pub(crate) struct Verdict {
 
 impl Verdict {
     /// Returns the plugin that rejects the step's placement, if any.
-    pub(crate) fn refuses(&self, step: &Step) -> Option<&String> {
+    pub(crate) fn rejecting_plugin(&self, step: &Step) -> Option<&String> {
         self.unschedulable.as_ref().or_else(|| self.refused.get(step.to.as_ref()?))
     }
 }

@@ -17,10 +17,10 @@ use belay_oracles::snapshots::{Recipe, Snapshot};
 const SNAPSHOTS: &str = "BELAY_ORACLE_SNAPSHOTS";
 
 /// Reasons that never appear in a plan, because they apply only to pods that are not on a removable node.
-const OF_PENDING_PODS: [Reason; 2] = [Reason::SchedulingGates, Reason::ClaimNotFound];
+const PENDING_POD_REASONS: [Reason; 2] = [Reason::SchedulingGates, Reason::ClaimNotFound];
 
 /// A run continues after a disagreement, up to this many.
-const PATIENCE: usize = 20;
+const MAX_DISAGREEMENTS: usize = 20;
 
 fn snapshots(usual: usize) -> usize {
     std::env::var(SNAPSHOTS).map_or(usual, |count| count.parse().expect("a number"))
@@ -41,23 +41,28 @@ pub(crate) fn status(snapshot: &Snapshot, search: Search) -> Value {
 }
 
 #[test]
-fn a_plan_by_prefixes_is_what_karpenter_does_and_kube_scheduler_takes_its_pods() {
+fn prefix_search_matches_karpenter_and_scheduler() {
     let mut chance = chance();
     let recipes = std::iter::repeat_with(|| Recipe::draw(&mut chance)).take(snapshots(600));
     let (tally, disagreements) =
-        Referee::start().hold(&|snapshot| status(snapshot, Search::Prefixes), recipes, PATIENCE);
+        Referee::start().check_planner(&|snapshot| status(snapshot, Search::Prefixes), recipes, MAX_DISAGREEMENTS);
     assert!(disagreements.is_empty(), "{} disagreements, each printed above", disagreements.len());
-    assert!(tally.commands * 3 > tally.snapshots, "only {} of {} plans have a command", tally.commands, tally.snapshots);
+    assert!(
+        tally.commands * 3 > tally.snapshots,
+        "only {} of {} plans have a command",
+        tally.commands,
+        tally.snapshots
+    );
     let told: BTreeSet<&str> = tally.reasons.keys().map(String::as_str).collect();
     let silent = |reason: &&Reason| {
-        !told.contains(reason.as_str()) && !OF_PENDING_PODS.contains(reason) && !reason.is_unpredictable()
+        !told.contains(reason.as_str()) && !PENDING_POD_REASONS.contains(reason) && !reason.is_unpredictable()
     };
     let silent: Vec<&Reason> = Reason::ALL.iter().filter(silent).collect();
     assert!(silent.is_empty(), "no plan reported {silent:?}");
 }
 
 #[test]
-fn a_search_that_goes_on_saves_no_less_than_karpenter() {
+fn full_search_saves_at_least_as_much_as_karpenter() {
     let mut chance = chance();
     let (mut karpenter, mut referee) = (Karpenter::start(), Referee::start());
     let (mut better, mut pending) = (0, 0);
@@ -67,7 +72,7 @@ fn a_search_that_goes_on_saves_no_less_than_karpenter() {
         let snapshot = recipe.snapshot();
         let status = status(&snapshot, Search::Full);
         let ours = command(&status);
-        let refusal = ours.as_ref().and_then(|command| referee.refusal(&snapshot, command));
+        let refusal = ours.as_ref().and_then(|command| referee.rejected_move(&snapshot, command));
         assert_eq!(refusal, None, "{ours:?}\n{recipe:?}\n{snapshot}");
         let Some(theirs) = karpenter.decide(&snapshot, 1).command else { continue };
         let savings = ours.map_or(0.0, |command| command.savings);
@@ -75,7 +80,7 @@ fn a_search_that_goes_on_saves_no_less_than_karpenter() {
         if savings > theirs.savings + 0.000_1 {
             better += 1;
         } else if savings < theirs.savings - 0.000_1 {
-            let left_pending = referee.refusal_now(&snapshot, &theirs);
+            let left_pending = referee.rejected_move_now(&snapshot, &theirs);
             assert!(left_pending.is_some(), "{savings}, and Karpenter saves {theirs:?}\n{recipe:?}\n{snapshot}");
             pending += 1;
         }

@@ -12,11 +12,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use belay_decide::cost::{
-    Constraint, CostOwner, CostPod, Input, Keep, NodeFacts, Nodes, Options, Pass, Readiness, SetKind, SetView,
+    Constraint, CostOwner, CostPod, Input, KeepReason, NodeFacts, Nodes, Options, Pass, Readiness, SetKind, SetView,
     SkipReason, ValueContext, at_bind, pass, removal,
 };
 use belay_decide::view::{NodeView, PodPhase};
-use belay_testing::chance::Chance;
+use belay_testing::chance::SeededRng;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::ask::{self, Pod, Question};
@@ -38,18 +38,18 @@ struct Case {
     now: Timestamp,
 }
 
-fn over(key: &str, max_skew: i32, hard: bool) -> Constraint {
+fn spread_over(key: &str, max_skew: i32, hard: bool) -> Constraint {
     Constraint { key: key.into(), max_skew, hard }
 }
 
 impl Case {
-    fn new(chance: &mut Chance) -> Self {
+    fn new(chance: &mut SeededRng) -> Self {
         let max_skew = 1 + chance.below(3) as i32;
         let constraints = match chance.below(6) {
-            0 => vec![over(HOSTNAME, max_skew, true)],
-            1 => vec![over(ZONE, 1, true), over(HOSTNAME, max_skew, true)],
-            2 => vec![over(ZONE, max_skew, false), over(HOSTNAME, 1, false)],
-            _ => vec![over(ZONE, max_skew, true)],
+            0 => vec![spread_over(HOSTNAME, max_skew, true)],
+            1 => vec![spread_over(ZONE, 1, true), spread_over(HOSTNAME, max_skew, true)],
+            2 => vec![spread_over(ZONE, max_skew, false), spread_over(HOSTNAME, 1, false)],
+            _ => vec![spread_over(ZONE, max_skew, true)],
         };
         let set = SetView {
             kind: SetKind::ReplicaSet,
@@ -59,7 +59,7 @@ impl Case {
             uid: "web-set".into(),
             replicas: 100,
             constraints,
-            stood_down: false,
+            paused: false,
         };
         let options = Options { max_nodes: 3 + chance.below(9), ..Options::default() };
         let mut case = Self { nodes: Nodes::new(), pods: Vec::new(), set, options, now: START };
@@ -68,12 +68,12 @@ impl Case {
         }
         let pods = if chance.one_in(8) { 60 } else { 16 };
         for _ in 0..2 + chance.below(pods) {
-            case.run(chance);
+            case.add_pod(chance);
         }
         case
     }
 
-    fn add_node(&mut self, chance: &mut Chance, age: SignedDuration) {
+    fn add_node(&mut self, chance: &mut SeededRng, age: SignedDuration) {
         let name = format!("n{:02}", self.nodes.len());
         let zone = format!("z{}", chance.below(3));
         let mut topology = BTreeMap::from([(HOSTNAME.into(), name.clone().into()), (ZONE.into(), zone.into())]);
@@ -89,18 +89,18 @@ impl Case {
             leaving: false,
             drifted: false,
             keep: None,
-            stood_down: false,
+            paused: false,
         };
         self.nodes.insert(name.into(), facts);
     }
 
-    fn node(&self, chance: &mut Chance) -> Arc<str> {
+    fn node(&self, chance: &mut SeededRng) -> Arc<str> {
         let at = chance.below(self.nodes.len());
         self.nodes.keys().nth(at).expect("the index is in range").clone()
     }
 
     /// Adds a pod without a deletion cost on a random node.
-    fn run(&mut self, chance: &mut Chance) {
+    fn add_pod(&mut self, chance: &mut SeededRng) {
         let uid = chance.uid();
         let pod = CostPod {
             namespace: "shop".into(),
@@ -124,9 +124,9 @@ impl Case {
     }
 
     /// Adds a pod that gets its deletion cost from the binding webhook.
-    fn bind(&mut self, chance: &mut Chance) {
-        let looked = self.look();
-        self.run(chance);
+    fn bind(&mut self, chance: &mut SeededRng) {
+        let looked = self.compute_pass();
+        self.add_pod(chance);
         let coming = self.pods.pop().expect("a pod was just added");
         let context =
             ValueContext { nodes: &self.nodes, ranking: &looked.ranking, options: &self.options, now: self.now };
@@ -137,17 +137,17 @@ impl Case {
         self.pods.push(CostPod { cost_owner: value.map_or(CostOwner::Absent, CostOwner::Ours), ..coming });
     }
 
-    fn look(&self) -> Pass {
+    fn compute_pass(&self) -> Pass {
         let sets = std::slice::from_ref(&self.set);
         pass(&Input { nodes: &self.nodes, pods: &self.pods, sets, options: &self.options, now: self.now })
     }
 
     /// Runs one pass and applies its writes.
     fn pass(&mut self) {
-        let looked = self.look();
+        let looked = self.compute_pass();
         for at in looked.writes {
             let pod = &mut self.pods[at];
-            if pod.cost_owner.is_open() {
+            if pod.cost_owner.is_writable() {
                 pod.cost_owner = looked.desired[at].map_or(CostOwner::Absent, CostOwner::Ours);
             }
         }
@@ -162,7 +162,7 @@ impl Case {
     }
 
     /// Applies a random event, then runs a pass.
-    fn live(&mut self, chance: &mut Chance) {
+    fn random_event(&mut self, chance: &mut SeededRng) {
         self.now += SignedDuration::from_secs(chance.below(400) as i64);
         match chance.below(9) {
             0 => {
@@ -170,7 +170,7 @@ impl Case {
                 let node = self.nodes.get_mut(&name).expect("the node exists");
                 match chance.below(3) {
                     0 => node.node.unschedulable = !node.node.unschedulable,
-                    1 => node.keep = if node.keep.is_some() { None } else { Some(Keep::DoNotDisrupt) },
+                    1 => node.keep = if node.keep.is_some() { None } else { Some(KeepReason::DoNotDisrupt) },
                     _ => node.drifted = !node.drifted,
                 }
             }
@@ -190,7 +190,7 @@ impl Case {
     }
 
     /// Applies a final change: some pods become unready or unscheduled, or get a user's deletion cost.
-    fn bend(&mut self, chance: &mut Chance) {
+    fn perturb(&mut self, chance: &mut SeededRng) {
         let kind = chance.below(6);
         for pod in &mut self.pods {
             match kind {
@@ -217,7 +217,7 @@ impl Case {
             CostOwner::Ours(value) | CostOwner::Theirs { value, .. } => Some(value.to_string()),
             _ => None,
         };
-        Question::new(self.now, self.pods.iter().map(|pod| Pod::of(pod, cost(pod))).collect(), Vec::new())
+        Question::new(self.now, self.pods.iter().map(|pod| Pod::from_cost_pod(pod, cost(pod))).collect(), Vec::new())
     }
 
     fn domain(&self, at: usize, key: &str) -> Option<&str> {
@@ -245,11 +245,11 @@ impl Case {
         for at in out {
             remove(&mut counts, at);
         }
-        let starting = counted.iter().filter(|&&at| !self.pods[at].serves()).count();
+        let starting = counted.iter().filter(|&&at| !self.pods[at].is_serving()).count();
         let limit = skew(&counts).max(constraint.max_skew as usize) + starting;
         let mut tried = 0;
         for at in counted {
-            if self.pods[at].serves() && !matches!(self.pods[at].cost_owner, CostOwner::Ours(_)) {
+            if self.pods[at].is_serving() && !matches!(self.pods[at].cost_owner, CostOwner::Ours(_)) {
                 break;
             }
             remove(&mut counts, at);
@@ -264,16 +264,16 @@ impl Case {
 }
 
 #[test]
-fn every_prefix_of_kubernetes_own_order_keeps_the_skew() {
+fn every_removal_prefix_stays_within_skew_limit() {
     let mut chance = chance();
     let mut cases = Vec::new();
     for _ in 0..CASES {
         let mut case = Case::new(&mut chance);
         case.pass();
         for _ in 0..chance.below(12) {
-            case.live(&mut chance);
+            case.random_event(&mut chance);
         }
-        case.bend(&mut chance);
+        case.perturb(&mut chance);
         cases.push(case);
     }
     let questions: Vec<Question> = cases.iter().map(Case::question).collect();
@@ -292,7 +292,7 @@ fn every_prefix_of_kubernetes_own_order_keeps_the_skew() {
 }
 
 #[test]
-fn without_values_kubernetes_does_not_keep_the_skew() {
+fn skew_limit_is_violated_without_deletion_costs() {
     let mut chance = chance();
     let mut cases: Vec<Case> = (0..200).map(|_| Case::new(&mut chance)).collect();
     for pod in cases.iter_mut().flat_map(|case| &mut case.pods) {
@@ -301,14 +301,14 @@ fn without_values_kubernetes_does_not_keep_the_skew() {
     }
     let questions: Vec<Question> = cases.iter().map(Case::question).collect();
     let answers = ask::kubernetes(&questions);
-    let check = |(case, answer): (&Case, &ask::Answer)| case.check(&over(ZONE, 1, true), &answer.order);
+    let check = |(case, answer): (&Case, &ask::Answer)| case.check(&spread_over(ZONE, 1, true), &answer.order);
     let broken = cases.iter().zip(&answers).map(check).filter(Result::is_err).count();
     assert!(broken > 50, "only {broken} of 200 cases violate the skew limit, so the check is too weak");
 }
 
 /// A user gives one pod a low deletion cost, and the ReplicaSet scales down before the controller's next pass.
 #[test]
-fn the_pod_that_somebody_names_is_the_first_in_kubernetes_own_order() {
+fn pod_chosen_by_user_is_removed_first() {
     let mut chance = chance();
     let recipes = [
         (None, -2_000_000_000, true),

@@ -32,10 +32,10 @@ pub(crate) async fn kubeconfig(cluster: &Cluster, name: &str) -> anyhow::Result<
     ];
     let objects = objects.map(|object| object.to_string()).join("\n---\n");
     cluster.kubectl(["apply", "-f", "-"]).stdin(&objects).ok().await?;
-    let path = cluster.control_plane().folder().join(format!("{name}.kubeconfig"));
+    let path = cluster.control_plane().work_dir().join(format!("{name}.kubeconfig"));
     let user = json!({ "token": token(cluster, name).await? });
     let control_plane = cluster.control_plane();
-    write_kubeconfig(&path, control_plane.server(), &control_plane.authority(), name, &user)?;
+    write_kubeconfig(&path, control_plane.server(), &control_plane.ca_file(), name, &user)?;
     Ok(path)
 }
 

@@ -33,22 +33,22 @@ pub use objects::{LINKED_LABEL, Listener, RUNNER_LABEL, RunnerSet, ephemeral_run
 pub const CRDS: &str = include_str!("../fixtures/crds/actions.github.com.yaml");
 
 /// Number of runners created concurrently, like the real controller's workers.
-const AT_ONCE: usize = 8;
+const CONCURRENCY: usize = 8;
 
 /// A running ARC simulation. Dropping it stops the controller and removes the runners' finalizers.
-pub struct Player<'a> {
+pub struct ArcSimulator<'a> {
     ns: &'a Namespace,
     github: Arc<GitHub>,
     _controller: AbortOnDropHandle<()>,
 }
 
-impl<'a> Player<'a> {
+impl<'a> ArcSimulator<'a> {
     /// Installs the CRDs if they are missing, and starts the controller.
     ///
     /// # Errors
     /// If the API server rejects the CRDs.
     pub async fn start(ns: &'a Namespace) -> anyhow::Result<Self> {
-        ns.cluster().crds(CRDS).await?;
+        ns.cluster().install_crds(CRDS).await?;
         let github = Arc::new(GitHub::default());
         let controller =
             Controller { runners: ns.custom(&ephemeral_runners()), pods: ns.api(), github: github.clone() };
@@ -60,13 +60,13 @@ impl<'a> Player<'a> {
     ///
     /// # Errors
     /// If the API server rejects the object.
-    pub async fn set(&self, name: &str, template: &Value) -> anyhow::Result<RunnerSet> {
+    pub async fn create_set(&self, name: &str, template: &Value) -> anyhow::Result<RunnerSet> {
         let mut spec: PodSpec = serde_json::from_value(json!({
             "restartPolicy": "Never",
             "containers": [{ "name": "runner", "image": IDLE_IMAGE, "command": ["/home/runner/run.sh"] }],
         }))?;
         self.ns.pin(&mut spec);
-        let mut set = RunnerSet::described(self.ns.name(), name, &serde_json::to_value(spec)?, template);
+        let mut set = RunnerSet::new(self.ns.name(), name, &serde_json::to_value(spec)?, template);
         let object: DynamicObject = serde_json::from_value(set.object())?;
         let made = self.ns.custom(&ephemeral_runner_sets()).create(&PostParams::default(), &object).await;
         set.uid = made.with_context(|| format!("cannot create runner set {name}"))?.uid().context("no UID")?;
@@ -77,14 +77,14 @@ impl<'a> Player<'a> {
     ///
     /// # Errors
     /// If they are not online `within` the timeout.
-    pub async fn runners(&self, set: &RunnerSet, count: usize, within: Duration) -> anyhow::Result<Vec<String>> {
+    pub async fn create_runners(&self, set: &RunnerSet, count: usize, within: Duration) -> anyhow::Result<Vec<String>> {
         let names: Vec<String> = stream::iter(0..count)
             .map(|_| self.create(set))
-            .buffer_unordered(AT_ONCE)
+            .buffer_unordered(CONCURRENCY)
             .try_collect()
             .await
             .with_context(|| format!("cannot create the runners of {}", set.name))?;
-        self.online(&names, within).await?;
+        self.wait_until_online(&names, within).await?;
         Ok(names)
     }
 
@@ -97,7 +97,7 @@ impl<'a> Player<'a> {
     ///
     /// # Errors
     /// If they do not `within` the timeout.
-    pub async fn online(&self, runners: &[String], within: Duration) -> anyhow::Result<()> {
+    pub async fn wait_until_online(&self, runners: &[String], within: Duration) -> anyhow::Result<()> {
         self.ns
             .eventually("runners to be online", within, async || {
                 let all = self.api().list(&ListParams::default()).await?.items;
@@ -188,14 +188,14 @@ impl<'a> Player<'a> {
     }
 }
 
-impl Drop for Player<'_> {
+impl Drop for ArcSimulator<'_> {
     fn drop(&mut self) {
         // Without the controller, the finalizers would block deletion of the namespace.
-        self.ns.cluster().runtime().spawn(let_go(self.api()));
+        self.ns.cluster().runtime().spawn(remove_finalizers(self.api()));
     }
 }
 
-async fn let_go(runners: Api<DynamicObject>) {
+async fn remove_finalizers(runners: Api<DynamicObject>) {
     let none = Patch::Merge(json!({ "metadata": { "finalizers": null } }));
     for runner in runners.list(&ListParams::default()).await.into_iter().flatten() {
         let _ = runners.patch(&runner.name_any(), &PatchParams::default(), &none).await;

@@ -21,11 +21,11 @@ use crate::watching::events;
 use crate::world::{Namespace, PodInfo, eventually};
 
 /// Timeout for the watch to start.
-const BEGINS_WITHIN: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A running count of available pods. Counting stops when it is dropped.
 pub struct Availability {
-    story: Arc<Mutex<Story>>,
+    history: Arc<Mutex<History>>,
     _watch: AbortOnDropHandle<()>,
 }
 
@@ -35,70 +35,70 @@ impl Availability {
     /// # Errors
     /// If the watch does not start.
     pub async fn watch(ns: &Namespace, app: &str) -> anyhow::Result<Self> {
-        let story = Arc::new(Mutex::new(Story::new()));
+        let story = Arc::new(Mutex::new(History::new()));
         let pods: Api<Pod> = ns.api();
         let config = watcher::Config::default().labels(&format!("app={app}"));
         let teller = story.clone();
         let watch = ns.cluster().runtime().spawn(async move {
             let mut events = std::pin::pin!(events(pods, config));
             while let Some(event) = events.next().await {
-                teller.lock().take(event);
+                teller.lock().apply(event);
             }
         });
-        let availability = Self { story, _watch: AbortOnDropHandle::new(watch) };
-        eventually("a watch of the pods", BEGINS_WITHIN, async || {
-            availability.story.lock().least.map(drop).context("the initial list has not finished")
+        let availability = Self { history: story, _watch: AbortOnDropHandle::new(watch) };
+        eventually("a watch of the pods", START_TIMEOUT, async || {
+            availability.history.lock().least.map(drop).context("the initial list has not finished")
         })
         .await?;
         Ok(availability)
     }
 
     /// Returns the lowest number of available pods since the watch started.
-    pub fn least(&self) -> usize {
-        self.story.lock().least.unwrap_or_default()
+    pub fn min_available(&self) -> usize {
+        self.history.lock().least.unwrap_or_default()
     }
 
     /// Returns the highest number of pods that existed at the same time, excluding terminating pods.
-    pub fn most_staying(&self) -> usize {
-        self.story.lock().most
+    pub fn max_non_terminating(&self) -> usize {
+        self.history.lock().most
     }
 
     /// # Errors
     /// If fewer than `count` pods were available at any time. The error includes the timeline.
     pub fn ensure_never_fewer_than(&self, count: usize) -> anyhow::Result<()> {
-        let story = self.story.lock();
+        let story = self.history.lock();
         let least = story.least.unwrap_or_default();
-        ensure!(least >= count, "only {least} pods were available at some moment, not {count}:\n{}", story.told);
+        ensure!(least >= count, "only {least} pods were available at some moment, not {count}:\n{}", story.timeline);
         Ok(())
     }
 }
 
-struct Story {
-    began: Instant,
+struct History {
+    started: Instant,
     pods: BTreeMap<String, PodInfo>,
     /// Whether a list is in progress. Listed pods do not arrive in chronological order.
     listing: bool,
     least: Option<usize>,
     most: usize,
     /// One line for each change of the count.
-    told: String,
+    timeline: String,
     last: Option<usize>,
 }
 
-impl Story {
+impl History {
     fn new() -> Self {
         Self {
-            began: Instant::now(),
+            started: Instant::now(),
             pods: BTreeMap::new(),
             listing: true,
             least: None,
             most: 0,
-            told: String::new(),
+            timeline: String::new(),
             last: None,
         }
     }
 
-    fn take(&mut self, event: Event<Pod>) {
+    fn apply(&mut self, event: Event<Pod>) {
         let about = match event {
             Event::Init => {
                 (self.listing, self.pods) = (true, BTreeMap::new());
@@ -136,8 +136,8 @@ impl Story {
         let available = staying.filter(|pod| pod.ready).count();
         self.least = Some(self.least.map_or(available, |least| least.min(available)));
         if self.last != Some(available) {
-            let after = self.began.elapsed().as_secs_f64();
-            let _ = writeln!(self.told, "  {after:6.2} s: {available} available ({about})");
+            let after = self.started.elapsed().as_secs_f64();
+            let _ = writeln!(self.timeline, "  {after:6.2} s: {available} available ({about})");
             self.last = Some(available);
         }
     }

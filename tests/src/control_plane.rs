@@ -40,7 +40,7 @@ const POLL: Duration = Duration::from_millis(50);
 /// The components that fail together with the API server's machine. The controllers are included because surviving
 /// controllers back off for up to 30 seconds, separately for each kind. Endpoints would then lag behind pods, and
 /// requests would fail because of Kubernetes itself.
-const MACHINE: [Component; 3] = [Component::ApiServer, Component::ControllerManager, Component::Scheduler];
+const MACHINE_COMPONENTS: [Component; 3] = [Component::ApiServer, Component::ControllerManager, Component::Scheduler];
 
 /// A running control plane. Dropping it kills its processes immediately and removes its work directory.
 pub struct ControlPlane {
@@ -50,7 +50,7 @@ pub struct ControlPlane {
     client: kube::Client,
     problems: Arc<Problems>,
     spawner: Arc<Spawner>,
-    took: Duration,
+    startup_time: Duration,
     instance: Instance,
 }
 
@@ -71,18 +71,18 @@ impl ControlPlane {
             client,
             problems: Arc::default(),
             spawner,
-            took: Duration::ZERO,
+            startup_time: Duration::ZERO,
             instance,
         };
         for component in Component::ALL {
             control_plane.start_component(component).await?;
         }
-        control_plane.took = started.elapsed();
+        control_plane.startup_time = started.elapsed();
         Ok(control_plane)
     }
 
-    pub fn took(&self) -> Duration {
-        self.took
+    pub fn startup_time(&self) -> Duration {
+        self.startup_time
     }
 
     /// Returns a cluster admin client that does not retry.
@@ -96,8 +96,8 @@ impl ControlPlane {
     }
 
     /// Returns the work directory, which contains `logs/` and `audit.log`.
-    pub fn folder(&self) -> &Path {
-        self.instance.folder()
+    pub fn work_dir(&self) -> &Path {
+        self.instance.work_dir()
     }
 
     /// Returns the path of an identity's kubeconfig.
@@ -111,8 +111,8 @@ impl ControlPlane {
     }
 
     /// Returns the path of the CA certificate that signed the API server's certificate.
-    pub fn authority(&self) -> PathBuf {
-        self.layout.pki.authority_file()
+    pub fn ca_file(&self) -> PathBuf {
+        self.layout.pki.ca_file()
     }
 
     /// Returns the Unix socket on which the API server expects a proxy into the pod network.
@@ -152,7 +152,7 @@ impl ControlPlane {
         let log = self.layout.log(component);
         let supervised = Supervised::start(component, command, &log, &self.spawner, self.problems.clone()).await?;
         *self.slot(component).lock() = Some(supervised);
-        self.ready(component).await
+        self.wait_until_ready(component).await
     }
 
     /// Sends SIGTERM and waits for the component to exit, which frees its port.
@@ -178,7 +178,7 @@ impl ControlPlane {
     /// # Errors
     /// If one of them is not running.
     pub async fn lose_machine(&self) -> anyhow::Result<()> {
-        for component in MACHINE {
+        for component in MACHINE_COMPONENTS {
             self.kill(component).await?;
         }
         Ok(())
@@ -188,8 +188,8 @@ impl ControlPlane {
     ///
     /// # Errors
     /// See [`ControlPlane::start_component`].
-    pub async fn raise_machine(&self) -> anyhow::Result<()> {
-        for component in MACHINE {
+    pub async fn restore_machine(&self) -> anyhow::Result<()> {
+        for component in MACHINE_COMPONENTS {
             self.start_component(component).await?;
         }
         Ok(())
@@ -216,14 +216,14 @@ impl ControlPlane {
         self.slot(component).lock().take().with_context(|| format!("{component} is not running"))
     }
 
-    async fn ready(&self, component: Component) -> anyhow::Result<()> {
+    async fn wait_until_ready(&self, component: Component) -> anyhow::Result<()> {
         let started = Instant::now();
         loop {
             let not_yet = match self.probe(component).await {
                 Ok(()) => return Ok(()),
                 Err(error) => error,
             };
-            if let Some(ended) = self.problems.of(component) {
+            if let Some(ended) = self.problems.for_component(component) {
                 bail!("{ended}");
             }
             if started.elapsed() > READY_WITHIN {

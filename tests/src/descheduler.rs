@@ -41,9 +41,9 @@ impl Descheduler {
         let program =
             tokio::task::spawn_blocking(programs::descheduler).await.context("the build was interrupted")??;
         let kubeconfig = account::kubeconfig(cluster, NAME).await?;
-        let folder = cluster.control_plane().folder();
+        let folder = cluster.control_plane().work_dir();
         let policy = folder.join(format!("descheduler-{}.yaml", ns.name()));
-        std::fs::write(&policy, policy_of(ns.name(), taint).to_string())
+        std::fs::write(&policy, descheduler_policy(ns.name(), taint).to_string())
             .with_context(|| format!("cannot write {}", policy.display()))?;
         // Failure reports include the logs in this directory.
         let log = folder.join("logs/pods").join(format!("{}_descheduler.log", ns.name()));
@@ -87,7 +87,7 @@ impl Descheduler {
 }
 
 /// Returns the DeschedulerPolicy as JSON, which is valid YAML.
-fn policy_of(namespace: &str, taint: &str) -> serde_json::Value {
+fn descheduler_policy(namespace: &str, taint: &str) -> serde_json::Value {
     let taints = "RemovePodsViolatingNodeTaints";
     json!({
         "apiVersion": "descheduler/v1alpha2",

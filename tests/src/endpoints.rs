@@ -23,11 +23,11 @@ pub struct Endpoint {
 }
 
 /// Returns the endpoints in a Service's slices for the named port. The name is empty for an unnamed port.
-pub fn of_slices<'a>(slices: impl Iterator<Item = &'a EndpointSlice>, port_name: &str) -> Vec<Endpoint> {
-    slices.flat_map(|slice| of_slice(slice, port_name)).collect()
+pub fn from_slices<'a>(slices: impl Iterator<Item = &'a EndpointSlice>, port_name: &str) -> Vec<Endpoint> {
+    slices.flat_map(|slice| from_slice(slice, port_name)).collect()
 }
 
-fn of_slice(slice: &EndpointSlice, port_name: &str) -> Vec<Endpoint> {
+fn from_slice(slice: &EndpointSlice, port_name: &str) -> Vec<Endpoint> {
     let mut ports = slice.ports.iter().flatten();
     let port = ports
         .find(|port| port.name.as_deref().unwrap_or_default() == port_name)

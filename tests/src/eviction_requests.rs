@@ -30,23 +30,23 @@ use status::Observed;
 pub use status::IMPERATIVE;
 
 /// The last responder's initial backoff after a denial. As in the real controller, it grows to 15 minutes.
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_PAUSE: Duration = Duration::from_mins(15);
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_mins(15);
 
 /// A running simulated controller. It stops when dropped.
-pub struct Player {
+pub struct EvictionRequestSimulator {
     requests: Api<EvictionRequest>,
     evictions: Api<Eviction>,
     task: JoinHandle<()>,
 }
 
-impl Drop for Player {
+impl Drop for EvictionRequestSimulator {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
-impl Player {
+impl EvictionRequestSimulator {
     /// Starts the controller for a namespace.
     pub fn start(ns: &Namespace) -> Self {
         let controller = Controller { requests: ns.api(), evictions: ns.api(), pods: ns.api() };
@@ -109,7 +109,7 @@ struct Controller {
 }
 
 /// The time and backoff of the last responder's next attempt, by Eviction UID.
-type Tries = BTreeMap<String, (Instant, Duration)>;
+type Retries = BTreeMap<String, (Instant, Duration)>;
 
 impl Controller {
     async fn run(self) {
@@ -120,22 +120,22 @@ impl Controller {
             changes(self.pods.clone(), config()).map(drop).boxed(),
         ];
         let mut changed = select_all(streams);
-        let mut tries = Tries::new();
+        let mut tries = Retries::new();
         loop {
             let next_try = tries.values().map(|(at, _)| *at).min();
             tokio::select! {
                 _ = changed.next() => {}
                 () = tokio::time::sleep_until(next_try.unwrap_or_else(Instant::now)), if next_try.is_some() => {}
             }
-            if let Err(error) = self.pass(&mut tries).await {
+            if let Err(error) = self.reconcile_all(&mut tries).await {
                 tracing::debug!("reconcile failed: {error:#}");
-                tries.entry(String::new()).or_insert((Instant::now() + FIRST_PAUSE, FIRST_PAUSE));
+                tries.entry(String::new()).or_insert((Instant::now() + INITIAL_BACKOFF, INITIAL_BACKOFF));
             }
         }
     }
 
     /// Reconciles every object once, reading from the API server.
-    async fn pass(&self, tries: &mut Tries) -> anyhow::Result<()> {
+    async fn reconcile_all(&self, tries: &mut Retries) -> anyhow::Result<()> {
         tries.remove("");
         let requests = self.requests.list(&ListParams::default()).await?.items;
         let mut evictions = self.evictions.list(&ListParams::default()).await?.items;
@@ -184,20 +184,20 @@ impl Controller {
     }
 
     /// Acts as the last responder: calls the eviction API and reports a denial.
-    async fn evict(&self, eviction: &Eviction, tries: &mut Tries) -> anyhow::Result<()> {
+    async fn evict(&self, eviction: &Eviction, tries: &mut Retries) -> anyhow::Result<()> {
         let uid = eviction.uid().unwrap_or_default();
         let Some((pod, _)) = status::target(eviction) else { return Ok(()) };
         let pause = match tries.get(&uid) {
             Some((at, _)) if *at > Instant::now() => return Ok(()),
-            Some((_, pause)) => (*pause * 2).min(LONGEST_PAUSE),
-            None => FIRST_PAUSE,
+            Some((_, pause)) => (*pause * 2).min(MAX_BACKOFF),
+            None => INITIAL_BACKOFF,
         };
         tries.insert(uid, (Instant::now() + pause, pause));
         match self.pods.evict(pod, &EvictParams::default()).await {
             Ok(_) => Ok(()),
             Err(kube::Error::Api(refusal)) if matches!(refusal.code, 404 | 429) => {
                 let mut reported = eviction.clone();
-                reported.status = status::refused(eviction, &refusal.message, whole_seconds(clock::now()));
+                reported.status = status::after_denial(eviction, &refusal.message, whole_seconds(clock::now()));
                 if reported.status.is_some() {
                     self.evictions.replace_status(&eviction.name_any(), &PostParams::default(), &reported).await?;
                 }

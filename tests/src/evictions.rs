@@ -10,7 +10,7 @@ use crate::world::Namespace;
 
 /// One client's attempts to evict one pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Asked {
+pub struct EvictionAttempts {
     /// The user, such as `system:serviceaccount:karpenter:karpenter`.
     pub user: String,
     /// The client's user agent, such as `kubectl`.
@@ -23,14 +23,14 @@ pub struct Asked {
     pub deleted: Option<Timestamp>,
 }
 
-impl Asked {
+impl EvictionAttempts {
     /// Returns the number of requests denied with status 429.
-    pub fn refused(&self) -> usize {
+    pub fn denials(&self) -> usize {
         self.answers.iter().filter(|(_, code)| *code == 429).count()
     }
 
     /// Returns whether an eviction was allowed.
-    pub fn passed(&self) -> bool {
+    pub fn was_allowed(&self) -> bool {
         self.answers.iter().any(|(_, code)| (200..300).contains(code))
     }
 
@@ -42,18 +42,18 @@ impl Asked {
     }
 
     /// Returns the shortest and longest time from a denial to the next request.
-    pub fn asked_again_after(&self) -> Option<(SignedDuration, SignedDuration)> {
+    pub fn retry_intervals(&self) -> Option<(SignedDuration, SignedDuration)> {
         let pairs = self.answers.windows(2).filter(|pair| pair[0].1 == 429);
         let gaps: Vec<SignedDuration> = pairs.map(|pair| pair[1].0.duration_since(pair[0].0)).collect();
         Some((*gaps.iter().min()?, *gaps.iter().max()?))
     }
 
     /// Describes what the client did after a denial.
-    pub fn when_refused(&self) -> String {
-        if self.refused() == 0 {
+    pub fn reaction_to_denial(&self) -> String {
+        if self.denials() == 0 {
             return "was not refused".to_owned();
         }
-        let mut said = match self.asked_again_after() {
+        let mut said = match self.retry_intervals() {
             None => "did not ask again".to_owned(),
             Some((least, most)) => {
                 format!("asked again after {:.1} to {:.1} s", least.as_secs_f64(), most.as_secs_f64())
@@ -70,14 +70,14 @@ impl Asked {
 ///
 /// # Errors
 /// If the audit log cannot be read.
-pub fn asked(ns: &Namespace) -> anyhow::Result<Vec<Asked>> {
+pub fn attempts(ns: &Namespace) -> anyhow::Result<Vec<EvictionAttempts>> {
     let mut writes = ns.cluster().writes_by("")?;
     writes.retain(|write| write.namespace == ns.name() && !write.dry_run);
     Ok(collect(&writes))
 }
 
-fn collect(writes: &[Write]) -> Vec<Asked> {
-    let mut all: Vec<Asked> = Vec::new();
+fn collect(writes: &[Write]) -> Vec<EvictionAttempts> {
+    let mut all: Vec<EvictionAttempts> = Vec::new();
     let evictions = writes.iter().filter(|write| write.resource == "pods/eviction" && write.verb == "create");
     for write in evictions {
         // The user agent starts with the binary's name, followed by an optional version and the platform.
@@ -88,7 +88,7 @@ fn collect(writes: &[Write]) -> Vec<Asked> {
         let answer = (write.at, write.code);
         match known {
             Some(asked) => asked.answers.push(answer),
-            None => all.push(Asked {
+            None => all.push(EvictionAttempts {
                 user: write.user.clone(),
                 agent: agent.to_owned(),
                 pod: write.name.clone(),
@@ -107,24 +107,24 @@ fn collect(writes: &[Write]) -> Vec<Asked> {
 
 /// A human-readable table of eviction attempts.
 #[derive(Debug)]
-pub struct Table<'a>(pub &'a [Asked]);
+pub struct Table<'a>(pub &'a [EvictionAttempts]);
 
-const TITLES: [&str; 7] = ["who", "pod", "asked", "refused", "waited", "passed", "when refused"];
+const HEADERS: [&str; 7] = ["who", "pod", "asked", "refused", "waited", "passed", "when refused"];
 
 impl fmt::Display for Table<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rows = self.0.iter().map(|asked| {
             [
-                format!("{} ({})", short(&asked.user), asked.agent),
+                format!("{} ({})", short_username(&asked.user), asked.agent),
                 asked.pod.clone(),
                 asked.answers.len().to_string(),
-                asked.refused().to_string(),
+                asked.denials().to_string(),
                 format!("{:.1} s", asked.waited().as_secs_f64()),
-                if asked.passed() { "yes" } else { "no" }.to_owned(),
-                asked.when_refused(),
+                if asked.was_allowed() { "yes" } else { "no" }.to_owned(),
+                asked.reaction_to_denial(),
             ]
         });
-        let rows: Vec<_> = std::iter::once(TITLES.map(str::to_owned)).chain(rows).collect();
+        let rows: Vec<_> = std::iter::once(HEADERS.map(str::to_owned)).chain(rows).collect();
         let widths = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or_default();
         let widths: [usize; 7] = std::array::from_fn(widths);
         for row in &rows {
@@ -136,7 +136,7 @@ impl fmt::Display for Table<'_> {
 }
 
 /// Strips the ServiceAccount prefix from a username.
-fn short(user: &str) -> &str {
+fn short_username(user: &str) -> &str {
     user.strip_prefix("system:serviceaccount:").unwrap_or(user)
 }
 

@@ -27,7 +27,7 @@ const LOCK_PORT: u16 = 61000;
 const LAST_OCTET: u8 = 250;
 
 /// Environment variable that keeps the work directory (logs, audit log, certificates) after a run.
-pub const KEEP: &str = "BELAY_E2E_KEEP";
+pub const KEEP_ENV: &str = "BELAY_E2E_KEEP";
 
 /// Waits for EOF on standard input, then removes the directory `$0`. It retries, because processes that were killed
 /// with the owner may briefly continue to write.
@@ -44,7 +44,7 @@ done
 #[derive(Debug)]
 pub struct Instance {
     octet: u8,
-    folder: PathBuf,
+    work_dir: PathBuf,
     janitor: Option<Child>,
     _lock: TcpListener,
 }
@@ -65,17 +65,19 @@ impl Instance {
                     });
                 }
             };
-            let folder = folder_of(octet);
+            let folder = work_dir_for(octet);
             match make_empty(&folder) {
                 Ok(()) => {}
                 // The directory belongs to another user of this machine.
                 Err(error) if error.kind() == ErrorKind::PermissionDenied => continue,
                 Err(error) => {
-                    return Err(error).with_context(|| format!("cannot create the work directory {}", folder.display()));
+                    return Err(error)
+                        .with_context(|| format!("cannot create the work directory {}", folder.display()));
                 }
             }
-            let janitor = if std::env::var_os(KEEP).is_some() { None } else { Some(start_janitor(&folder, &lock)?) };
-            return Ok(Self { octet, folder, janitor, _lock: lock });
+            let janitor =
+                if std::env::var_os(KEEP_ENV).is_some() { None } else { Some(start_janitor(&folder, &lock)?) };
+            return Ok(Self { octet, work_dir: folder, janitor, _lock: lock });
         }
         bail!("port {LOCK_PORT} is in use on all of 127.1.0.1 to 127.{LAST_OCTET}.0.1: stop some test runs first")
     }
@@ -91,8 +93,8 @@ impl Instance {
     }
 
     /// Returns the work directory, which is removed with the instance.
-    pub fn folder(&self) -> &Path {
-        &self.folder
+    pub fn work_dir(&self) -> &Path {
+        &self.work_dir
     }
 }
 
@@ -107,7 +109,7 @@ impl Drop for Instance {
 }
 
 /// Returns the work directory for `octet`, whether or not an instance is running.
-pub fn folder_of(octet: u8) -> PathBuf {
+pub fn work_dir_for(octet: u8) -> PathBuf {
     std::env::temp_dir().join(format!("belay-{octet}"))
 }
 
@@ -128,7 +130,7 @@ pub fn owned_octets() -> Vec<u8> {
 pub fn remove_leftovers() -> anyhow::Result<Vec<PathBuf>> {
     let mut removed = Vec::new();
     for octet in 1..=LAST_OCTET {
-        let folder = folder_of(octet);
+        let folder = work_dir_for(octet);
         // Holding the lock prevents a new instance from using the directory.
         let lock = TcpListener::bind((Ipv4Addr::new(127, octet, 0, 1), LOCK_PORT));
         if lock.is_err() || !folder.is_dir() {

@@ -65,10 +65,10 @@ impl Karpenter {
     pub async fn start(cluster: &Cluster, feature_gates: &[&str]) -> anyhow::Result<Self> {
         let program = tokio::task::spawn_blocking(programs::karpenter).await.context("the build was interrupted")??;
         prepare(cluster, &program).await?;
-        let folder = cluster.control_plane().folder();
+        let folder = cluster.control_plane().work_dir();
         let kubeconfig = account::kubeconfig(cluster, NAME).await?;
         let address = Ipv4Addr::new(127, cluster.control_plane().octet(), 0, HOST);
-        let (metrics, health) = (free(address, 8080)?, free(address, 8081)?);
+        let (metrics, health) = (free_address(address, 8080)?, free_address(address, 8081)?);
         // Failure reports include the logs in this directory.
         let log = folder.join("logs/pods").join("karpenter_karpenter.log");
         let file = OpenOptions::new()
@@ -110,7 +110,7 @@ impl Karpenter {
     ///
     /// # Errors
     /// If the API server rejects the pod.
-    pub async fn appear_as_pod(&self, cluster: &Cluster) -> anyhow::Result<()> {
+    pub async fn create_metrics_pod(&self, cluster: &Cluster) -> anyhow::Result<()> {
         let pod = json!({
             "apiVersion": "v1", "kind": "Pod",
             "metadata": {"name": NAME, "namespace": NAME, "labels": {"app.kubernetes.io/name": NAME}},
@@ -152,7 +152,7 @@ impl Karpenter {
     ///
     /// # Errors
     /// If Karpenter does not respond.
-    pub async fn counted(&self, name: &str, labels: &str) -> anyhow::Result<f64> {
+    pub async fn metric_sum(&self, name: &str, labels: &str) -> anyhow::Result<f64> {
         let (status, body) = plain_http::get(self.metrics, "/metrics").await?;
         ensure!(status.is_success(), "HTTP {status} from Karpenter's /metrics");
         metrics::sum(&String::from_utf8_lossy(&body), name, labels)
@@ -175,13 +175,13 @@ impl Karpenter {
 async fn prepare(cluster: &Cluster, program: &Path) -> anyhow::Result<()> {
     let output = tokio::process::Command::new(program).arg("crds").output().await.context("cannot run Karpenter")?;
     ensure!(output.status.success(), "karpenter crds: {}", String::from_utf8_lossy(&output.stderr));
-    cluster.crds(&String::from_utf8(output.stdout).context("Karpenter's CRDs are not UTF-8")?).await?;
+    cluster.install_crds(&String::from_utf8(output.stdout).context("Karpenter's CRDs are not UTF-8")?).await?;
     let node_class = pool::node_class().to_string();
     cluster.kubectl(["apply", "-f", "-"]).stdin(&node_class).ok().await.map(drop)
 }
 
 /// Returns the usual port, or a free port if another process listens on the usual one on all addresses.
-fn free(address: Ipv4Addr, usual: u16) -> anyhow::Result<SocketAddr> {
+fn free_address(address: Ipv4Addr, usual: u16) -> anyhow::Result<SocketAddr> {
     let listener = TcpListener::bind((address, usual)).or_else(|_| TcpListener::bind((address, 0)));
     let listener = listener.with_context(|| format!("cannot listen on {address}"))?;
     listener.local_addr().context("a listener without an address")

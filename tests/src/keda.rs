@@ -35,9 +35,9 @@ pub fn scaled_objects() -> ApiResource {
 ///
 /// # Errors
 /// If the CRD cannot be downloaded, or the API server rejects it.
-pub async fn define(cluster: &Cluster) -> anyhow::Result<()> {
+pub async fn install_crd(cluster: &Cluster) -> anyhow::Result<()> {
     let definition = tokio::task::spawn_blocking(programs::scaled_objects).await;
-    cluster.crds(&definition.context("the download was interrupted")??).await
+    cluster.install_crds(&definition.context("the download was interrupted")??).await
 }
 
 /// A simulated operator for one namespace. It stops when dropped, and leaves its objects in place.
@@ -51,8 +51,8 @@ impl<'a> Keda<'a> {
     ///
     /// # Errors
     /// See [`install_crd`].
-    pub async fn play(ns: &'a Namespace) -> anyhow::Result<Self> {
-        define(ns.cluster()).await?;
+    pub async fn start(ns: &'a Namespace) -> anyhow::Result<Self> {
+        install_crd(ns.cluster()).await?;
         let (objects, autoscalers) = (ns.custom(&scaled_objects()), ns.api());
         let operator = ns.cluster().runtime().spawn(operate(objects, autoscalers));
         Ok(Self { ns, _operator: AbortOnDropHandle::new(operator) })

@@ -56,7 +56,7 @@ pub enum Failure {
 
 /// A failed request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Failed {
+pub struct FailedRequest {
     /// When the request was sent, relative to the start of the load.
     pub at: Duration,
     /// The reason the request failed.
@@ -67,7 +67,7 @@ pub struct Failed {
 
 /// The results of the requests so far.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Served {
+pub struct LoadStats {
     /// Responses with status 200.
     pub ok: u64,
     /// The Service had no endpoint.
@@ -87,16 +87,16 @@ pub struct Served {
     /// The longest time between two successful responses, or since the last one. A user would see this as an outage.
     pub longest_gap: Duration,
     /// Details of the first failures.
-    pub failures: Vec<Failed>,
+    pub failures: Vec<FailedRequest>,
 }
 
-impl Served {
+impl LoadStats {
     /// Returns the total number of failed requests.
     pub fn failed(&self) -> u64 {
         self.no_endpoint + self.refused + self.reset + self.timed_out + self.bad_status
     }
 
-    fn count(&mut self, failed: Failed) {
+    fn record_failure(&mut self, failed: FailedRequest) {
         *match failed.what {
             Failure::NoEndpoint => &mut self.no_endpoint,
             Failure::Refused => &mut self.refused,
@@ -112,7 +112,7 @@ impl Served {
     }
 }
 
-impl fmt::Display for Served {
+impl fmt::Display for LoadStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} requests answered, {} failed", self.ok, self.failed())?;
         let kinds = [
@@ -137,21 +137,21 @@ impl fmt::Display for Served {
 /// A running load; dropping it stops it.
 #[derive(Debug)]
 pub struct Load {
-    count: Arc<Mutex<Count>>,
+    count: Arc<Mutex<Recorder>>,
     answered: watch::Receiver<u64>,
     stop: Option<oneshot::Sender<()>>,
     task: AbortOnDropHandle<()>,
 }
 
 #[derive(Debug)]
-struct Count {
-    served: Served,
+struct Recorder {
+    served: LoadStats,
     began: Instant,
     last_ok: Option<Instant>,
 }
 
-impl Count {
-    fn ok(&mut self, now: Instant) {
+impl Recorder {
+    fn record_success(&mut self, now: Instant) {
         self.served.ok += 1;
         self.served.longest_gap = self.gap_until(now);
         self.last_ok = Some(self.last_ok.map_or(now, |last| last.max(now)));
@@ -162,8 +162,8 @@ impl Count {
         gap.max(self.served.longest_gap)
     }
 
-    fn until(&self, now: Instant) -> Served {
-        Served { longest_gap: self.gap_until(now), ..self.served.clone() }
+    fn stats_at(&self, now: Instant) -> LoadStats {
+        LoadStats { longest_gap: self.gap_until(now), ..self.served.clone() }
     }
 }
 
@@ -199,12 +199,13 @@ impl Load {
             port_name: port.name.unwrap_or_default(),
         };
         let (known, mut endpoints) = watch::channel(Arc::default());
-        let follow = AbortOnDropHandle::new(tokio::spawn(follow(target, known)));
+        let follow = AbortOnDropHandle::new(tokio::spawn(watch_endpoints(target, known)));
         let first = endpoints.wait_for(|known| endpoints::choose(known, 0).is_some());
         let in_time = tokio::time::timeout(ENDPOINT_WITHIN, first).await.is_ok();
         ensure!(in_time, "Service {namespace}/{service} has no ready endpoint after {} s", ENDPOINT_WITHIN.as_secs());
 
-        let count = Arc::new(Mutex::new(Count { served: Served::default(), began: Instant::now(), last_ok: None }));
+        let count =
+            Arc::new(Mutex::new(Recorder { served: LoadStats::default(), began: Instant::now(), last_ok: None }));
         let (announce, answered) = watch::channel(0);
         let (stop, stopped) = oneshot::channel();
         let sender = Sender { network, endpoints, count: count.clone(), announce, _follow: follow };
@@ -218,15 +219,15 @@ impl Load {
     }
 
     /// Returns the results so far.
-    pub fn so_far(&self) -> Served {
-        self.count.lock().until(Instant::now())
+    pub fn so_far(&self) -> LoadStats {
+        self.count.lock().stats_at(Instant::now())
     }
 
     /// Waits for `more` additional successful responses.
     ///
     /// # Errors
     /// If they do not arrive `within` the timeout.
-    pub async fn ok(&self, more: u64, within: Duration) -> anyhow::Result<()> {
+    pub async fn wait_for_successes(&self, more: u64, within: Duration) -> anyhow::Result<()> {
         let mut answered = self.answered.clone();
         let goal = *answered.borrow() + more;
         let waited = tokio::time::timeout(within, answered.wait_for(|count| *count >= goal)).await;
@@ -237,7 +238,7 @@ impl Load {
     }
 
     /// Stops sending, waits for requests in flight, and returns the results.
-    pub async fn stop(mut self) -> Served {
+    pub async fn stop(mut self) -> LoadStats {
         drop(self.stop.take());
         // The task finishes when the last request completes or times out.
         let _ = (&mut self.task).await;
@@ -246,7 +247,7 @@ impl Load {
 }
 
 /// Watches the Service's endpoints and publishes them to `known`.
-async fn follow(target: Target, known: watch::Sender<Arc<Vec<Endpoint>>>) {
+async fn watch_endpoints(target: Target, known: watch::Sender<Arc<Vec<Endpoint>>>) {
     let of_service = watcher::Config::default().labels(&format!("{SERVICE_NAME}={}", target.service));
     let mut slices = std::collections::BTreeMap::new();
     let mut stream = std::pin::pin!(changes(target.slices, of_service));
@@ -260,14 +261,14 @@ async fn follow(target: Target, known: watch::Sender<Arc<Vec<Endpoint>>>) {
             }
             Change::Synced => {}
         }
-        known.send_replace(Arc::new(endpoints::of_slices(slices.values(), &target.port_name)));
+        known.send_replace(Arc::new(endpoints::from_slices(slices.values(), &target.port_name)));
     }
 }
 
 struct Sender {
     network: Arc<Network>,
     endpoints: watch::Receiver<Arc<Vec<Endpoint>>>,
-    count: Arc<Mutex<Count>>,
+    count: Arc<Mutex<Recorder>>,
     announce: watch::Sender<u64>,
     _follow: AbortOnDropHandle<()>,
 }
@@ -296,7 +297,7 @@ impl Sender {
         let outcome = match chosen {
             None => Err(Failure::NoEndpoint),
             Some(endpoint) => {
-                let address = self.network.reach(endpoint.address, endpoint.port);
+                let address = self.network.resolve(endpoint.address, endpoint.port);
                 let answer = tokio::time::timeout(REQUEST_WITHIN, get(address)).await;
                 answer.unwrap_or(Err(Failure::TimedOut))
             }
@@ -304,16 +305,16 @@ impl Sender {
         let mut count = self.count.lock();
         match outcome {
             Ok(()) => {
-                count.ok(Instant::now());
+                count.record_success(Instant::now());
                 self.announce.send_replace(count.served.ok);
             }
             Err(what) => {
-                let failed = Failed {
+                let failed = FailedRequest {
                     at: sent.saturating_duration_since(count.began),
                     what,
                     pod: chosen.map(|endpoint| endpoint.pod.clone()).unwrap_or_default(),
                 };
-                count.served.count(failed);
+                count.served.record_failure(failed);
             }
         }
     }

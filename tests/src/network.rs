@@ -32,7 +32,7 @@ struct State {
     next: u32,
     used: HashSet<Ipv4Addr>,
     /// The substitute ports for pod ports that were unavailable.
-    moved: HashMap<(Ipv4Addr, u16), u16>,
+    remapped_ports: HashMap<(Ipv4Addr, u16), u16>,
 }
 
 impl Network {
@@ -62,7 +62,7 @@ impl Network {
     pub fn release(&self, address: Ipv4Addr) {
         let mut state = self.state.lock();
         state.used.remove(&address);
-        state.moved.retain(|(of, _), _| *of != address);
+        state.remapped_ports.retain(|(of, _), _| *of != address);
     }
 
     /// Maps a pod address to its loopback address. Other addresses are returned unchanged.
@@ -74,8 +74,8 @@ impl Network {
     }
 
     /// Returns the real socket address for this address and port.
-    pub fn reach(&self, address: Ipv4Addr, port: u16) -> SocketAddr {
-        let moved = self.state.lock().moved.get(&(address, port)).copied();
+    pub fn resolve(&self, address: Ipv4Addr, port: u16) -> SocketAddr {
+        let moved = self.state.lock().remapped_ports.get(&(address, port)).copied();
         SocketAddr::new(IpAddr::V4(self.local(address)), moved.unwrap_or(port))
     }
 
@@ -90,11 +90,11 @@ impl Network {
             Err(error) if matches!(error.kind(), ErrorKind::AddrInUse | ErrorKind::PermissionDenied) => {
                 let other = TcpListener::bind((local, 0)).with_context(|| format!("cannot listen on {local}"))?;
                 let number = other.local_addr().context("a listener without an address")?.port();
-                self.state.lock().moved.insert((address, port), number);
+                self.state.lock().remapped_ports.insert((address, port), number);
                 other
             }
             other => {
-                self.state.lock().moved.remove(&(address, port));
+                self.state.lock().remapped_ports.remove(&(address, port));
                 other.with_context(|| format!("cannot listen on {local}:{port}"))?
             }
         };

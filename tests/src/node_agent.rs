@@ -58,7 +58,7 @@ struct Host {
     network: Arc<Network>,
     spawner: Arc<Spawner>,
     server: SocketAddr,
-    authority: PathBuf,
+    ca_file: PathBuf,
     /// Volumes and kubeconfigs of pods.
     pods: PathBuf,
     /// Logs of pods' programs.
@@ -90,13 +90,13 @@ impl NodeAgent {
     /// # Errors
     /// If the work directory is not writable.
     pub async fn start(control_plane: &ControlPlane, network: Arc<Network>) -> anyhow::Result<Self> {
-        let folder = control_plane.folder();
+        let folder = control_plane.work_dir();
         let host = Arc::new(Host {
             client: client_from(&control_plane.kubeconfig(Identity::NodeAgent)).await?,
             network,
             spawner: control_plane.spawner().clone(),
             server: control_plane.server(),
-            authority: control_plane.authority(),
+            ca_file: control_plane.ca_file(),
             pods: folder.join("pods"),
             logs: folder.join("logs/pods"),
             writers: kubelet::Writers::default(),
@@ -113,7 +113,7 @@ impl NodeAgent {
 
     /// Registers the program that new containers with this image run. `image` is the last path element of the image
     /// name, without tag or digest.
-    pub fn play(&self, image: &str, program: Program) {
+    pub fn register_program(&self, image: &str, program: Program) {
         self.host.programs.write().insert(image.to_owned(), program);
     }
 
@@ -172,11 +172,11 @@ async fn run(client: kube::Client, state: Arc<Mutex<State>>) {
 struct State {
     host: Arc<Host>,
     nodes: HashMap<String, node::Worker>,
-    pods: HashMap<String, Tracked>,
+    pods: HashMap<String, TrackedPod>,
 }
 
 /// A pod that is bound to a node. It has a worker while that node exists and is simulated.
-struct Tracked {
+struct TrackedPod {
     pod: Arc<Pod>,
     node: String,
     worker: Option<pod::Worker>,
@@ -210,7 +210,7 @@ impl State {
                         Err(error) => tracing::error!(node = name, "cannot simulate the node: {error:#}"),
                     },
                 }
-                self.play_pods_of(&name);
+                self.start_pods_on(&name);
             }
             Change::Gone(Key { name, uid, .. }) => {
                 if self.nodes.get(&name).is_some_and(|worker| worker.uid() == uid) {
@@ -233,9 +233,10 @@ impl State {
                     return;
                 };
                 let pod = Arc::new(pod);
-                let tracked = self.pods.entry(uid).or_insert_with(|| Tracked { pod: pod.clone(), node, worker: None });
+                let tracked =
+                    self.pods.entry(uid).or_insert_with(|| TrackedPod { pod: pod.clone(), node, worker: None });
                 tracked.pod = pod;
-                play(&self.host, &self.nodes, tracked);
+                sync_pod_worker(&self.host, &self.nodes, tracked);
             }
             Change::Gone(key) => {
                 self.pods.remove(&key.uid);
@@ -244,16 +245,16 @@ impl State {
         }
     }
 
-    fn play_pods_of(&mut self, node: &str) {
+    fn start_pods_on(&mut self, node: &str) {
         for tracked in self.pods.values_mut().filter(|tracked| tracked.node == node) {
             if tracked.worker.is_none() {
-                play(&self.host, &self.nodes, tracked);
+                sync_pod_worker(&self.host, &self.nodes, tracked);
             }
         }
     }
 }
 
-fn play(host: &Arc<Host>, nodes: &HashMap<String, node::Worker>, tracked: &mut Tracked) {
+fn sync_pod_worker(host: &Arc<Host>, nodes: &HashMap<String, node::Worker>, tracked: &mut TrackedPod) {
     match (&tracked.worker, nodes.get(&tracked.node)) {
         (Some(worker), _) => worker.update(tracked.pod.clone()),
         (None, Some(node)) => {

@@ -11,7 +11,7 @@ use rcgen::{
 
 /// Paths of a certificate and its key, both in PEM format.
 #[derive(Debug, Clone)]
-pub struct Pair {
+pub struct CertPair {
     pub certificate: PathBuf,
     /// The private key, in PKCS#8.
     pub key: PathBuf,
@@ -20,8 +20,8 @@ pub struct Pair {
 /// The certificate authorities of one cluster.
 #[derive(Debug)]
 pub struct Pki {
-    folder: PathBuf,
-    authority: CertifiedIssuer<'static, KeyPair>,
+    dir: PathBuf,
+    ca: CertifiedIssuer<'static, KeyPair>,
 }
 
 impl Pki {
@@ -31,12 +31,12 @@ impl Pki {
     /// If the directory is not writable.
     pub fn create(folder: &Path) -> anyhow::Result<Self> {
         std::fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
-        let authority = new_authority("belay-test-cluster")?;
-        let pki = Self { folder: folder.to_owned(), authority };
-        write(&pki.authority_file(), &pki.authority.pem())?;
+        let authority = new_ca("belay-test-cluster")?;
+        let pki = Self { dir: folder.to_owned(), ca: authority };
+        write(&pki.ca_file(), &pki.ca.pem())?;
         // This CA signs nothing. The controller-manager and the scheduler look it up to trust an aggregating front
         // proxy, and log an error every few seconds if it is missing.
-        write(&pki.front_proxy_authority_file(), &new_authority("belay-test-front-proxy")?.pem())?;
+        write(&pki.front_proxy_ca_file(), &new_ca("belay-test-front-proxy")?.pem())?;
         let service_accounts = KeyPair::generate()?;
         write(&pki.service_account_key_file(), &service_accounts.serialize_pem())?;
         write(&pki.service_account_public_key_file(), &service_accounts.public_key_pem())?;
@@ -44,31 +44,31 @@ impl Pki {
     }
 
     /// Returns the path of the CA certificate, which signs both server and client certificates.
-    pub fn authority_file(&self) -> PathBuf {
-        self.folder.join("ca.crt")
+    pub fn ca_file(&self) -> PathBuf {
+        self.dir.join("ca.crt")
     }
 
     /// Returns the path of the CA certificate that the API server trusts for front proxies.
-    pub fn front_proxy_authority_file(&self) -> PathBuf {
-        self.folder.join("front-proxy-ca.crt")
+    pub fn front_proxy_ca_file(&self) -> PathBuf {
+        self.dir.join("front-proxy-ca.crt")
     }
 
     /// Returns the path of the private key that signs ServiceAccount tokens.
     pub fn service_account_key_file(&self) -> PathBuf {
-        self.folder.join("service-accounts.key")
+        self.dir.join("service-accounts.key")
     }
 
     /// Returns the path of the public key that verifies tokens. The API server cannot derive it from a PKCS#8 private
     /// key.
     pub fn service_account_public_key_file(&self) -> PathBuf {
-        self.folder.join("service-accounts.pub")
+        self.dir.join("service-accounts.pub")
     }
 
     /// Issues a client certificate for a user and an optional group.
     ///
     /// # Errors
     /// If the directory is not writable.
-    pub fn client(&self, file: &str, user: &str, group: Option<&str>) -> anyhow::Result<Pair> {
+    pub fn client(&self, file: &str, user: &str, group: Option<&str>) -> anyhow::Result<CertPair> {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, user);
         if let Some(group) = group {
@@ -82,7 +82,7 @@ impl Pki {
     ///
     /// # Errors
     /// If a name is not a DNS name or the directory is not writable.
-    pub fn server(&self, file: &str, addresses: &[Ipv4Addr], names: &[&str]) -> anyhow::Result<Pair> {
+    pub fn server(&self, file: &str, addresses: &[Ipv4Addr], names: &[&str]) -> anyhow::Result<CertPair> {
         let names: Vec<String> = names.iter().map(|&name| name.to_owned()).collect();
         let mut params = CertificateParams::new(names)?;
         params.subject_alt_names.extend(addresses.iter().map(|&address| SanType::IpAddress(IpAddr::V4(address))));
@@ -91,19 +91,19 @@ impl Pki {
         self.issue(file, params)
     }
 
-    fn issue(&self, file: &str, mut params: CertificateParams) -> anyhow::Result<Pair> {
+    fn issue(&self, file: &str, mut params: CertificateParams) -> anyhow::Result<CertPair> {
         let key = KeyPair::generate()?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        let certificate = params.signed_by(&key, &self.authority)?;
+        let certificate = params.signed_by(&key, &self.ca)?;
         let pair =
-            Pair { certificate: self.folder.join(format!("{file}.crt")), key: self.folder.join(format!("{file}.key")) };
+            CertPair { certificate: self.dir.join(format!("{file}.crt")), key: self.dir.join(format!("{file}.key")) };
         write(&pair.certificate, &certificate.pem())?;
         write(&pair.key, &key.serialize_pem())?;
         Ok(pair)
     }
 }
 
-fn new_authority(name: &str) -> anyhow::Result<CertifiedIssuer<'static, KeyPair>> {
+fn new_ca(name: &str) -> anyhow::Result<CertifiedIssuer<'static, KeyPair>> {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, name);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

@@ -55,7 +55,7 @@ impl ServiceProxy {
         let routes = Arc::new(Routes::new(network));
         Ok(Self {
             _tasks: [
-                AbortOnDropHandle::new(tokio::spawn(follow(client, routes.clone()))),
+                AbortOnDropHandle::new(tokio::spawn(watch_services(client, routes.clone()))),
                 AbortOnDropHandle::new(tokio::spawn(serve(listener, routes.clone()))),
             ],
             routes,
@@ -113,7 +113,7 @@ impl Routes {
         let target: SocketAddrV4 = target.parse().map_err(|_| Unroutable::NotAnAddress(target.to_owned()))?;
         let tables = self.tables.lock();
         let Some((service, port_name)) = tables.service(*target.ip(), target.port()) else {
-            return Ok(self.network.reach(*target.ip(), target.port()));
+            return Ok(self.network.resolve(*target.ip(), target.port()));
         };
         let endpoints = tables.endpoints(service, &port_name);
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
@@ -121,7 +121,7 @@ impl Routes {
         let chosen = endpoints::choose(&endpoints, turn)
             .ok_or_else(|| Unroutable::NoEndpoints(format!("{namespace}/{name}")))?;
         *self.opened.lock().entry((namespace, name)).or_default() += 1;
-        Ok(self.network.reach(chosen.address, chosen.port))
+        Ok(self.network.resolve(chosen.address, chosen.port))
     }
 }
 
@@ -142,23 +142,23 @@ impl Tables {
             .slices
             .values()
             .filter(|slice| slice.namespace() == namespace && slice.labels().get(SERVICE_NAME) == Some(&name));
-        endpoints::of_slices(slices, port_name)
+        endpoints::from_slices(slices, port_name)
     }
 }
 
-async fn follow(client: kube::Client, routes: Arc<Routes>) {
+async fn watch_services(client: kube::Client, routes: Arc<Routes>) {
     let everything = watcher::Config::default;
     let mut services = std::pin::pin!(changes::<Service>(Api::all(client.clone()), everything()));
     let mut slices = std::pin::pin!(changes::<EndpointSlice>(Api::all(client), everything()));
     loop {
         tokio::select! {
-            Some(change) = services.next() => note(&mut routes.tables.lock().services, change),
-            Some(change) = slices.next() => note(&mut routes.tables.lock().slices, change),
+            Some(change) = services.next() => apply_change(&mut routes.tables.lock().services, change),
+            Some(change) = slices.next() => apply_change(&mut routes.tables.lock().slices, change),
         }
     }
 }
 
-fn note<K: kube::Resource>(table: &mut HashMap<(String, String), K>, change: Change<K>) {
+fn apply_change<K: kube::Resource>(table: &mut HashMap<(String, String), K>, change: Change<K>) {
     match change {
         Change::Applied(object) => {
             let key = (object.namespace().unwrap_or_default(), object.name_any());

@@ -34,16 +34,16 @@ use tokio::time::{Instant, MissedTickBehavior};
 use crate::control_plane::Options;
 use crate::world::{Belay, Cluster};
 use chaos::Chaos;
-use judge::{Finding, Law};
+use judge::{Finding, Invariant};
 use scene::Scene;
 
 pub use tally::Tally;
 
 /// Interval between progress lines.
-const TOLD_EVERY: Duration = Duration::from_secs(30);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Timeout for Belay to become fully available after installation.
-const WHOLE_WITHIN: Duration = Duration::from_mins(2);
+const AVAILABLE_WITHIN: Duration = Duration::from_mins(2);
 
 /// The parameters of a soak run.
 #[derive(Debug, Clone)]
@@ -54,13 +54,13 @@ pub struct Soak {
     pub seed: u64,
     /// Number of namespaces that are drained concurrently.
     pub parallel: usize,
-    pub entries: Entries,
+    pub entries: WebhookEntries,
 }
 
 /// The configuration of the eviction webhook's entries. With `Ignore`, the only injected fault kills one webhook
 /// replica, and probe evictions are sent throughout to count how many fail open.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Entries {
+pub enum WebhookEntries {
     /// One entry with `failurePolicy: Fail`.
     Fail,
     /// One entry with `failurePolicy: Ignore`.
@@ -69,7 +69,7 @@ pub enum Entries {
     Standby,
 }
 
-impl Entries {
+impl WebhookEntries {
     fn count(self) -> usize {
         if self == Self::Standby { 3 } else { 1 }
     }
@@ -88,18 +88,18 @@ pub fn run(soak: &Soak, tell: &dyn Fn(&str), stop: impl Future<Output = ()>) -> 
     let cluster = Cluster::start(Options::default())?;
     cluster.block_on(async {
         tokio::select! {
-            tally = Run::begin(&cluster, soak, tell).await?.go(stop) => tally,
-            problem = cluster.control_plane().problems().any() => Err(anyhow::anyhow!(problem)),
+            tally = Run::start(&cluster, soak, tell).await?.execute(stop) => tally,
+            problem = cluster.control_plane().problems().wait_for_any() => Err(anyhow::anyhow!(problem)),
         }
     })
 }
 
 /// Returns the Helm values. Leader election timeouts are scaled down proportionally, to get more leader changes.
-fn values(entries: Entries) -> Value {
+fn values(entries: WebhookEntries) -> Value {
     let eviction = match entries {
-        Entries::Fail => json!({ "failurePolicy": "Fail" }),
-        Entries::Ignore => json!({ "standby": "Never" }),
-        Entries::Standby => json!({}),
+        WebhookEntries::Fail => json!({ "failurePolicy": "Fail" }),
+        WebhookEntries::Ignore => json!({ "standby": "Never" }),
+        WebhookEntries::Standby => json!({}),
     };
     let election = json!({ "leaseDuration": "6s", "renewDeadline": "4s", "retryPeriod": "1s" });
     let doing = scene::DOING;
@@ -125,7 +125,7 @@ struct Run<'a> {
     cluster: &'a Cluster,
     belay: Belay,
     soak: &'a Soak,
-    tell: &'a dyn Fn(&str),
+    print: &'a dyn Fn(&str),
     chaos: Chaos,
     began: Instant,
     waiting: RefCell<VecDeque<plan::Scene>>,
@@ -135,14 +135,14 @@ struct Run<'a> {
 }
 
 impl<'a> Run<'a> {
-    async fn begin(cluster: &'a Cluster, soak: &'a Soak, tell: &'a dyn Fn(&str)) -> anyhow::Result<Self> {
+    async fn start(cluster: &'a Cluster, soak: &'a Soak, tell: &'a dyn Fn(&str)) -> anyhow::Result<Self> {
         let belay = cluster.install_belay(values(soak.entries)).await?;
-        belay.whole(WHOLE_WITHIN).await?;
+        belay.wait_until_available(AVAILABLE_WITHIN).await?;
         let tally = Tally { seed: soak.seed, planned: soak.drains, parallel: soak.parallel, ..Tally::default() };
         Ok(Self {
             cluster,
             soak,
-            tell,
+            print: tell,
             chaos: Chaos::new(cluster, &belay),
             belay,
             began: Instant::now(),
@@ -152,10 +152,10 @@ impl<'a> Run<'a> {
         })
     }
 
-    async fn go(self, stop: impl Future<Output = ()>) -> anyhow::Result<Tally> {
+    async fn execute(self, stop: impl Future<Output = ()>) -> anyhow::Result<Tally> {
         let before = rest::memory(&self.belay).await?;
         let lanes = async {
-            let lanes = (0..self.soak.parallel.max(1)).map(|_| self.lane());
+            let lanes = (0..self.soak.parallel.max(1)).map(|_| self.worker());
             let ended = join_all(lanes).await;
             // No more faults from here on.
             self.stopped.set(true);
@@ -165,28 +165,28 @@ impl<'a> Run<'a> {
             stop.await;
             self.tally.borrow_mut().interrupted = true;
             self.stopped.set(true);
-            (self.tell)("stopping: waiting for running drains, then reporting the results");
+            (self.print)("stopping: waiting for running drains, then reporting the results");
             std::future::pending::<()>().await;
         };
         let done = async {
-            let (lanes, ()) = tokio::join!(lanes, self.faults());
+            let (lanes, ()) = tokio::join!(lanes, self.inject_faults());
             lanes
         };
         tokio::select! {
             ended = done => ended.map(drop)?,
             () = stop => {}
-            () = self.tell_progress() => {}
-            () = self.probe(), if self.soak.entries != Entries::Fail => {}
+            () = self.print_progress() => {}
+            () = self.probe(), if self.soak.entries != WebhookEntries::Fail => {}
         }
-        if self.soak.entries != Entries::Fail {
+        if self.soak.entries != WebhookEntries::Fail {
             let mut probes = self.cluster.writes_by("")?;
             probes.retain(|write| write.name == PROBE);
             self.tally.borrow_mut().probes =
                 Some((probes.len(), judge::failed_open(&probes, self.soak.entries.count()).len()));
         }
-        (self.tell)("all drains are done; checking Belay in steady state");
+        (self.print)("all drains are done; checking Belay in steady state");
         for finding in rest::writes(self.cluster).await? {
-            self.found(&finding);
+            self.report_finding(&finding);
         }
         let after = rest::memory(&self.belay).await?;
         let mut tally = self.tally.into_inner();
@@ -207,52 +207,52 @@ impl<'a> Run<'a> {
     }
 
     /// Sets up and runs scenes one after another.
-    async fn lane(&self) -> anyhow::Result<()> {
+    async fn worker(&self) -> anyhow::Result<()> {
         while !self.stopped.get() {
             let Some(plan) = self.waiting.borrow_mut().pop_front() else { break };
             let scene = {
-                let _quiet = self.chaos.quiet.read().await;
-                Scene::set(self.cluster, plan).await.context("cannot set up a scene")?
+                let _quiet = self.chaos.api_server_lock.read().await;
+                Scene::set_up(self.cluster, plan).await.context("cannot set up a scene")?
             };
-            self.play(scene).await?;
+            self.run_scene(scene).await?;
         }
         Ok(())
     }
 
-    async fn play(&self, mut scene: Scene) -> anyhow::Result<()> {
+    async fn run_scene(&self, mut scene: Scene) -> anyhow::Result<()> {
         self.tally.borrow_mut().scenes += 1;
         for (turn, drain) in scene.drains().iter().enumerate() {
             if self.stopped.get() {
                 break;
             }
-            match scene.drain(turn, drain, &self.chaos, self.tell).await {
+            match scene.drain(turn, drain, &self.chaos, self.print).await {
                 Ok(drained) => {
                     let mut tally = self.tally.borrow_mut();
-                    tally.drained_one(drain.target, drained.took);
+                    tally.record_drain(drain.target, drained.took);
                     if let Some(setback) = drain.setback {
-                        *tally.setbacks.entry(setback.word()).or_default() += 1;
+                        *tally.setbacks.entry(setback.label()).or_default() += 1;
                     }
-                    drained.early.iter().for_each(|early| *tally.tries.entry(early.word()).or_default() += 1);
+                    drained.retries.iter().for_each(|early| *tally.retries.entry(early.label()).or_default() += 1);
                 }
                 Err(error) => {
-                    let finding = Finding::of(Law::Unended, scene.ns.name(), format!("{drain:?}: {error:#}"));
-                    self.found(&finding);
-                    (self.tell)(&self.cluster.report(scene.ns.name()).await);
+                    let finding = Finding::new(Invariant::Unfinished, scene.ns.name(), format!("{drain:?}: {error:#}"));
+                    self.report_finding(&finding);
+                    (self.print)(&self.cluster.report(scene.ns.name()).await);
                     break;
                 }
             }
         }
-        let _quiet = self.chaos.quiet.read().await;
-        let judged = scene.judged(&self.chaos, self.soak.entries.count()).await?;
+        let _quiet = self.chaos.api_server_lock.read().await;
+        let judged = scene.evaluate(&self.chaos, self.soak.entries.count()).await?;
         for finding in &judged.findings {
-            self.found(finding);
-            (self.tell)(&scene.history(&finding.about).await);
+            self.report_finding(finding);
+            (self.print)(&scene.history(&finding.subject).await);
         }
         {
             let mut tally = self.tally.borrow_mut();
-            judged.served.iter().for_each(|served| tally.served(served));
-            tally.of_endpoints += judged.of_endpoints;
-            tally.asked(judged.evictions);
+            judged.served.iter().for_each(|served| tally.record_requests(served));
+            tally.endpoint_lag_failures += judged.endpoint_lag_failures;
+            tally.record_evictions(judged.evictions);
             for outcome in judged.outcomes {
                 *tally.outcomes.entry(outcome).or_default() += 1;
             }
@@ -265,36 +265,37 @@ impl<'a> Run<'a> {
     }
 
     /// Injects faults one after another until the drains end. Always waits for recovery from the current fault.
-    async fn faults(&self) {
-        let counts = |fault: &plan::Fault| self.soak.entries == Entries::Fail || fault.kind == plan::Kind::Replica;
-        for fault in plan::Faults::of_seed(self.soak.seed).filter(counts) {
+    async fn inject_faults(&self) {
+        let counts =
+            |fault: &plan::Fault| self.soak.entries == WebhookEntries::Fail || fault.kind == plan::FaultKind::Replica;
+        for fault in plan::Faults::from_seed(self.soak.seed).filter(counts) {
             if self.stopped.get() {
                 break;
             }
-            let struck = self.chaos.strike(&fault).await;
-            *self.tally.borrow_mut().faults.entry(fault.kind.word()).or_default() += 1;
+            let struck = self.chaos.inject(&fault).await;
+            *self.tally.borrow_mut().faults.entry(fault.kind.label()).or_default() += 1;
             if let Err(error) = struck {
-                self.found(&Finding::of(Law::Unended, "belay", format!("{fault:?}: {error:#}")));
-                (self.tell)(&self.cluster.report("belay-system").await);
+                self.report_finding(&Finding::new(Invariant::Unfinished, "belay", format!("{fault:?}: {error:#}")));
+                (self.print)(&self.cluster.report("belay-system").await);
                 // The cluster's state no longer matches the plan.
                 self.stopped.set(true);
             }
         }
     }
 
-    fn found(&self, finding: &Finding) {
-        (self.tell)(&format!("VIOLATION: {} ({}): {}", finding.law, finding.about, finding.what));
-        self.tally.borrow_mut().found(finding);
+    fn report_finding(&self, finding: &Finding) {
+        (self.print)(&format!("VIOLATION: {} ({}): {}", finding.invariant, finding.subject, finding.details));
+        self.tally.borrow_mut().record_finding(finding);
     }
 
-    async fn tell_progress(&self) {
-        let mut ticks = tokio::time::interval(TOLD_EVERY);
+    async fn print_progress(&self) {
+        let mut ticks = tokio::time::interval(PROGRESS_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
             ticks.tick().await;
             self.tally.borrow_mut().took = self.began.elapsed();
             let line = self.tally.borrow().progress();
-            (self.tell)(&line);
+            (self.print)(&line);
         }
     }
 }

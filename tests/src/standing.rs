@@ -51,7 +51,7 @@ pub enum Running {
     /// A cluster that runs until it is stopped.
     Standing(Record),
     /// The octet of a cluster that belongs to a test run or demo, and stops with it.
-    Passing(u8),
+    Temporary(u8),
 }
 
 /// The startup result that the detached process sends to its parent as a line of JSON.
@@ -127,7 +127,7 @@ async fn prepare(cluster: &Cluster, nodes: usize) -> anyhow::Result<Record> {
         nodes,
         since: clock::now(),
     };
-    let path = control_plane.folder().join(RECORD);
+    let path = control_plane.work_dir().join(RECORD);
     std::fs::write(&path, serde_json::to_string(&record)?)
         .with_context(|| format!("cannot write {}", path.display()))?;
     Ok(record)
@@ -139,13 +139,13 @@ pub fn running() -> Vec<Running> {
     owned
         .map(|octet| match read_record(octet) {
             Some(record) => Running::Standing(record),
-            None => Running::Passing(octet),
+            None => Running::Temporary(octet),
         })
         .collect()
 }
 
 fn read_record(octet: u8) -> Option<Record> {
-    let text = std::fs::read_to_string(instance::folder_of(octet).join(RECORD)).ok()?;
+    let text = std::fs::read_to_string(instance::work_dir_for(octet).join(RECORD)).ok()?;
     serde_json::from_str(&text).ok()
 }
 

@@ -34,14 +34,14 @@ pub struct Line {
 pub struct Tool {
     spawner: Arc<Spawner>,
     command: std::process::Command,
-    said: String,
+    command_line: String,
     stdin: Option<String>,
     on_line: Option<OnLine>,
 }
 
 impl fmt::Debug for Tool {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Tool").field("command_line", &self.said).finish_non_exhaustive()
+        f.debug_struct("Tool").field("command_line", &self.command_line).finish_non_exhaustive()
     }
 }
 
@@ -54,7 +54,7 @@ impl Tool {
             command.arg(arg.as_ref());
             said = format!("{said} {}", arg.as_ref());
         }
-        Self { spawner, command, said, stdin: None, on_line: None }
+        Self { spawner, command, command_line: said, stdin: None, on_line: None }
     }
 
     /// Sets the text for standard input.
@@ -86,7 +86,7 @@ impl Tool {
         let stdin = if self.stdin.is_some() { Stdio::piped() } else { Stdio::null() };
         self.command.stdin(stdin).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut process =
-            self.spawner.spawn(self.command).await.with_context(|| format!("cannot start {}", self.said))?;
+            self.spawner.spawn(self.command).await.with_context(|| format!("cannot start {}", self.command_line))?;
         let began = Instant::now();
         if let (Some(mut pipe), Some(text)) = (process.stdin.take(), self.stdin) {
             // Write errors are ignored. If the tool exits without reading, its exit code is more informative.
@@ -108,7 +108,7 @@ impl Tool {
             }
             announce.send_replace(Some((status, took)));
         });
-        Ok(Running { said: self.said, process, lines, ended })
+        Ok(Running { command_line: self.command_line, process, lines, ended })
     }
 
     /// Runs the tool to completion, regardless of its exit code.
@@ -163,7 +163,7 @@ async fn read(pipe: impl AsyncRead + Unpin, stderr: bool, lines: Arc<Lines>) {
 
 /// A running tool. It is killed when dropped.
 pub struct Running {
-    said: String,
+    command_line: String,
     process: Arc<Process>,
     lines: Arc<Lines>,
     ended: watch::Receiver<Option<(Option<std::process::ExitStatus>, Duration)>>,
@@ -171,7 +171,7 @@ pub struct Running {
 
 impl fmt::Debug for Running {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Running").field("command_line", &self.said).finish_non_exhaustive()
+        f.debug_struct("Running").field("command_line", &self.command_line).finish_non_exhaustive()
     }
 }
 
@@ -213,7 +213,7 @@ impl Running {
             Ok(None) => bail!("{:?} was never written: {}", contains, self.exit(within).await?),
             Err(_) => bail!(
                 "{} did not write {contains:?} within {within:?}; it wrote:\n{}",
-                self.said,
+                self.command_line,
                 text_of(&self.lines())
             ),
         }
@@ -227,10 +227,15 @@ impl Running {
         let mut ended = self.ended.clone();
         let waited = tokio::time::timeout(within, ended.wait_for(Option::is_some)).await;
         let Ok(Ok(ended)) = waited else {
-            bail!("{} did not exit within {within:?}; it wrote:\n{}", self.said, text_of(&self.lines()));
+            bail!("{} did not exit within {within:?}; it wrote:\n{}", self.command_line, text_of(&self.lines()));
         };
         let (status, took) = ended.unwrap_or_default();
-        Ok(Exit { said: self.said.clone(), code: status.and_then(|status| status.code()), took, lines: self.lines() })
+        Ok(Exit {
+            command_line: self.command_line.clone(),
+            code: status.and_then(|status| status.code()),
+            took,
+            lines: self.lines(),
+        })
     }
 
     pub fn is_running(&self) -> bool {
@@ -257,7 +262,7 @@ impl Drop for Running {
 /// The exit code and output of a finished tool.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Exit {
-    said: String,
+    command_line: String,
     /// The exit code, or `None` if a signal terminated the tool.
     pub code: Option<i32>,
     /// How long the tool ran.
@@ -287,7 +292,7 @@ impl Exit {
 impl fmt::Display for Exit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let how = self.code.map_or("was killed".to_owned(), |code| format!("exited with {code}"));
-        write!(f, "{} {how} after {:.1} s:\n{}", self.said, self.took.as_secs_f64(), self.text())
+        write!(f, "{} {how} after {:.1} s:\n{}", self.command_line, self.took.as_secs_f64(), self.text())
     }
 }
 

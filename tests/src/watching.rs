@@ -16,10 +16,10 @@ use kube::{Api, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
 
 /// Initial backoff. It is short because tests restart the API server and must reconnect quickly.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Maximum backoff. Outages in tests last only seconds.
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Number of consecutive failures, of any kind, after which the watch re-lists.
 const FAILURES_BEFORE_RELIST: u32 = 8;
@@ -34,7 +34,7 @@ pub struct Key {
 }
 
 impl Key {
-    pub fn of<K: Resource>(object: &K) -> Self {
+    pub fn from_object<K: Resource>(object: &K) -> Self {
         Self {
             namespace: object.namespace().unwrap_or_default(),
             name: object.name_any(),
@@ -59,7 +59,7 @@ pub fn changes<K>(api: Api<K>, config: watcher::Config) -> impl Stream<Item = Ch
 where
     K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
 {
-    let watch = Watch { source: Source::new(api, config), known: Known::default(), ready: Vec::new() };
+    let watch = Watch { source: Source::new(api, config), known: KnownObjects::default(), ready: Vec::new() };
     futures::stream::unfold(watch, |mut watch| async move {
         let change = watch.next().await;
         Some((change, watch))
@@ -87,7 +87,7 @@ struct Source<K: Resource + Clone + DeserializeOwned + Debug + Send + 'static> {
 
 struct Watch<K: Resource + Clone + DeserializeOwned + Debug + Send + 'static> {
     source: Source<K>,
-    known: Known,
+    known: KnownObjects,
     /// Changes to deliver before the next event is read, in reverse order.
     ready: Vec<Change<K>>,
 }
@@ -109,10 +109,10 @@ impl<K: Resource + Clone + DeserializeOwned + Debug + Send + 'static> Source<K> 
                 Some(Err(error)) => {
                     tracing::debug!(%error, "watch failed, trying again");
                     self.failures += 1;
-                    if starts_from_too_old(&error) || self.failures.is_multiple_of(FAILURES_BEFORE_RELIST) {
+                    if is_expired_resource_version(&error) || self.failures.is_multiple_of(FAILURES_BEFORE_RELIST) {
                         self.events = None;
                     }
-                    tokio::time::sleep(pause_after(self.failures)).await;
+                    tokio::time::sleep(backoff(self.failures)).await;
                 }
                 None => self.events = None,
             }
@@ -127,19 +127,19 @@ impl<K: Resource + Clone + DeserializeOwned + Debug + Send + 'static> Watch<K> {
                 return change;
             }
             let event = self.source.next().await;
-            self.take(event);
+            self.apply(event);
         }
     }
 
-    fn take(&mut self, event: Event<K>) {
+    fn apply(&mut self, event: Event<K>) {
         match event {
             Event::Apply(object) | Event::InitApply(object) => {
-                let replaced = self.known.seen(Key::of(&object));
+                let replaced = self.known.observe(Key::from_object(&object));
                 self.ready.push(Change::Applied(object));
                 self.ready.extend(replaced.map(Change::Gone));
             }
             Event::Delete(object) => {
-                let key = Key::of(&object);
+                let key = Key::from_object(&object);
                 self.known.forget(&key);
                 self.ready.push(Change::Gone(key));
             }
@@ -152,29 +152,29 @@ impl<K: Resource + Clone + DeserializeOwned + Debug + Send + 'static> Watch<K> {
     }
 }
 
-fn starts_from_too_old(error: &watcher::Error) -> bool {
+fn is_expired_resource_version(error: &watcher::Error) -> bool {
     matches!(error, watcher::Error::WatchStartFailed(kube::Error::Api(status)) if status.code == 410)
 }
 
-fn pause_after(failures: u32) -> Duration {
-    FIRST_PAUSE.saturating_mul(1 << failures.saturating_sub(1).min(10)).min(LONGEST_PAUSE)
+fn backoff(failures: u32) -> Duration {
+    INITIAL_BACKOFF.saturating_mul(1 << failures.saturating_sub(1).min(10)).min(MAX_BACKOFF)
 }
 
 /// The objects delivered so far, used to detect deletions that the watch missed.
 #[derive(Debug, Default)]
-struct Known {
+struct KnownObjects {
     /// By namespace and name: the UID, and the number of the last list that included the object.
     objects: HashMap<(String, String), (String, u64)>,
     list: u64,
 }
 
-impl Known {
+impl KnownObjects {
     fn begin_list(&mut self) {
         self.list += 1;
     }
 
     /// Records an object. Returns the previous object with the same name if the UID differs, since it must be deleted.
-    fn seen(&mut self, key: Key) -> Option<Key> {
+    fn observe(&mut self, key: Key) -> Option<Key> {
         let list = self.list;
         match self.objects.entry((key.namespace, key.name)) {
             Entry::Occupied(mut entry) => {

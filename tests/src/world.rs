@@ -38,13 +38,13 @@ mod workload;
 
 use std::panic::AssertUnwindSafe;
 
-pub use belay::{Belay, USERS};
+pub use belay::{BELAY_USER_PREFIX, Belay};
 pub use cluster::Cluster;
 pub use handover::policy;
 pub use namespace::Namespace;
 pub use obstacles::FROZEN;
-pub use processes::{Paused, resident};
-pub use replica::{Caller, eviction_head};
+pub use processes::{Paused, resident_memory};
+pub use replica::{ReplicaClient, eviction_head};
 pub use waiting::{eventually, throughout};
 pub use workload::{PodInfo, Web, Workload, merge};
 
@@ -101,7 +101,7 @@ fn run(cluster: &Cluster, name: &str, body: impl AsyncFnOnce(&Namespace) -> anyh
         cluster.block_on(async {
             tokio::select! {
                 outcome = body(&namespace) => outcome,
-                problem = cluster.control_plane().problems().any() => Err(anyhow::anyhow!(problem)),
+                problem = cluster.control_plane().problems().wait_for_any() => Err(anyhow::anyhow!(problem)),
             }
         })
     };

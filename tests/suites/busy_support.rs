@@ -17,7 +17,7 @@ use crate::support::SOON;
 pub(crate) const PRESETS: [&str; 6] = ["arc", "agones", "gitlab-runner", "tekton", "argo-workflows", "buildkite"];
 
 /// The CRDs of the owner kinds that the presets use.
-pub(crate) const SYSTEMS: [&str; 3] =
+pub(crate) const PRESET_CRDS: [&str; 3] =
     [arc::CRDS, include_str!("../fixtures/crds/agones.dev.yaml"), include_str!("../fixtures/crds/tekton.dev.yaml")];
 
 /// The label that selects one of the test rules.
@@ -41,7 +41,7 @@ pub(crate) const RECORD: &str = "belay.dev/managed";
 const KEYS: [&str; 8] = [SAFE, KARPENTER, DESCHEDULER, COST, BUSY, CAST, OCEAN, SINCE];
 
 /// Placeholder for any timestamp in [`Marks`].
-pub(crate) const SOMETIME: &str = "(a time)";
+pub(crate) const ANY_TIME: &str = "(a time)";
 
 /// The hints on a pod. Label keys have the prefix `label:`.
 pub(crate) type Marks = BTreeMap<&'static str, String>;
@@ -51,7 +51,7 @@ pub(crate) const IDLE: &[(&str, &str)] = &[(SAFE, "true")];
 
 /// The default hints of a busy pod.
 pub(crate) const WORKING: &[(&str, &str)] =
-    &[(SAFE, "false"), (KARPENTER, "true"), (DESCHEDULER, "true"), (BUSY, "true"), (SINCE, SOMETIME)];
+    &[(SAFE, "false"), (KARPENTER, "true"), (DESCHEDULER, "true"), (BUSY, "true"), (SINCE, ANY_TIME)];
 
 /// No hints.
 pub(crate) const NOTHING: &[(&str, &str)] = &[];
@@ -137,7 +137,7 @@ pub(crate) async fn worker(ns: &Namespace, name: &str, rule: &str, doing: &str) 
 }
 
 /// Changes the label that sets the pod's state.
-pub(crate) async fn does(ns: &Namespace, pod: &str, doing: &str) -> anyhow::Result<()> {
+pub(crate) async fn set_activity(ns: &Namespace, pod: &str, doing: &str) -> anyhow::Result<()> {
     patch_metadata(ns, pod, json!({ "labels": { DOING: doing } })).await
 }
 
@@ -169,7 +169,7 @@ pub(crate) fn record(pod: &PodInfo) -> anyhow::Result<BTreeMap<String, Option<St
 }
 
 /// Checks that the pod has exactly the hints `ours` and `theirs`, and that only `ours` are recorded as Belay's.
-pub(crate) fn ensure_told(pod: &PodInfo, ours: &[(&str, &str)], theirs: &[(&str, &str)]) -> anyhow::Result<()> {
+pub(crate) fn ensure_hints(pod: &PodInfo, ours: &[(&str, &str)], theirs: &[(&str, &str)]) -> anyhow::Result<()> {
     let (present, record) = (marks(pod), record(pod)?);
     let recorded: BTreeMap<String, Option<String>> = present
         .iter()
@@ -180,7 +180,7 @@ pub(crate) fn ensure_told(pod: &PodInfo, ours: &[(&str, &str)], theirs: &[(&str,
     if let Some(since) = shown.get_mut(SINCE) {
         let time: Timestamp = since.parse().with_context(|| format!("{SINCE} is {since:?}"))?;
         ensure!(time <= clock::now(), "{SINCE} is {since}, which is in the future");
-        SOMETIME.clone_into(since);
+        ANY_TIME.clone_into(since);
     }
     let expected: BTreeMap<&str, String> =
         ours.iter().chain(theirs).map(|(key, value)| (*key, (*value).to_owned())).collect();
@@ -190,7 +190,7 @@ pub(crate) fn ensure_told(pod: &PodInfo, ours: &[(&str, &str)], theirs: &[(&str,
 }
 
 /// Waits until [`ensure_hints`] passes for a pod.
-pub(crate) async fn told(
+pub(crate) async fn wait_for_hints(
     ns: &Namespace,
     pod: &str,
     ours: &[(&str, &str)],
@@ -198,30 +198,30 @@ pub(crate) async fn told(
 ) -> anyhow::Result<PodInfo> {
     ns.eventually(&format!("{pod} has the hints {ours:?}"), SOON, async || {
         let info = ns.pod_info(pod).await?;
-        ensure_told(&info, ours, theirs)?;
+        ensure_hints(&info, ours, theirs)?;
         Ok(info)
     })
     .await
 }
 
 /// Returns the pod name of each successful write by Belay, in order. Fails if any write had an unexpected error.
-pub(crate) fn written(ns: &Namespace) -> anyhow::Result<Vec<String>> {
+pub(crate) fn written_pods(ns: &Namespace) -> anyhow::Result<Vec<String>> {
     for write in ns.pod_writes()?.iter().filter(|write| write.code >= 300) {
         // Another client, such as a kubelet, wrote first. Belay then reconciles the pod again.
         ensure!(matches!(write.code, 404 | 409), "{write:?}");
     }
-    succeeded(ns)
+    successfully_written_pods(ns)
 }
 
 /// Like [`written_pods`], but ignores all failed writes. A new API server rejects writes until it has loaded RBAC.
-pub(crate) fn succeeded(ns: &Namespace) -> anyhow::Result<Vec<String>> {
+pub(crate) fn successfully_written_pods(ns: &Namespace) -> anyhow::Result<Vec<String>> {
     let writes = ns.pod_writes()?.into_iter().filter(|write| write.code < 300 && !write.dry_run);
     Ok(writes.map(|write| write.name).collect())
 }
 
 /// A denied eviction.
 #[derive(Debug)]
-pub(crate) struct Refusal {
+pub(crate) struct Denial {
     /// The reason in the status details.
     pub(crate) cause: String,
     /// The message that an eviction client prints.
@@ -231,14 +231,14 @@ pub(crate) struct Refusal {
 /// Requests a pod's eviction without cordoning its node. Returns `None` if the eviction is allowed.
 ///
 /// Retries only on `NotSeenYet`, which means that the webhook replica's cache is out of date.
-pub(crate) async fn refusal(ns: &Namespace, pod: &str) -> anyhow::Result<Option<Refusal>> {
+pub(crate) async fn try_evict(ns: &Namespace, pod: &str) -> anyhow::Result<Option<Denial>> {
     ns.eventually("the webhook's cache has the pod", SOON, async || {
         let refusal = match ns.api::<Pod>().evict(pod, &EvictParams::default()).await {
             Ok(_) => return Ok(Ok(None)),
             Err(kube::Error::Api(status)) if status.code == 429 => {
                 let cause = status.details.as_ref().and_then(|details| details.causes.first());
                 let cause = cause.map(|cause| cause.reason.clone()).unwrap_or_default();
-                Refusal { cause, message: status.message.clone() }
+                Denial { cause, message: status.message.clone() }
             }
             Err(error) => return Ok(Err(error.into())),
         };
@@ -249,8 +249,8 @@ pub(crate) async fn refusal(ns: &Namespace, pod: &str) -> anyhow::Result<Option<
 }
 
 /// Requests a pod's eviction, and checks that it is denied with the reason `cause`.
-pub(crate) async fn held_as(ns: &Namespace, pod: &str, cause: &str) -> anyhow::Result<Refusal> {
-    match refusal(ns, pod).await? {
+pub(crate) async fn ensure_held(ns: &Namespace, pod: &str, cause: &str) -> anyhow::Result<Denial> {
+    match try_evict(ns, pod).await? {
         Some(refusal) if refusal.cause == cause => Ok(refusal),
         other => bail!("the eviction of {pod} is not held as {cause}: {other:?}"),
     }

@@ -27,7 +27,7 @@ fn open(name: &str) -> Browser {
 const UNFOLD: &str = "document.querySelectorAll('details').forEach((one) => { one.open = true; })";
 
 #[test]
-fn the_answer_comes_first_and_then_what_it_rests_on() {
+fn summary_comes_before_details() {
     let text = open("usual.html").evaluate("document.body.innerText").unwrap();
     let text = text.as_str().unwrap();
     let mut rest = text;
@@ -50,7 +50,7 @@ fn the_answer_comes_first_and_then_what_it_rests_on() {
 }
 
 #[test]
-fn a_pod_that_moves_is_as_wide_as_what_it_takes_by_the_measure_that_is_chosen() {
+fn pod_width_matches_request_for_selected_resource() {
     let mut browser = open("usual.html");
     // The pod requests 1 of the node's 3.92 CPUs and 2 of its 14 GiB.
     let share = "(() => { const pod = document.querySelector('.bar [title=\"shop/search-0\"]'); \
@@ -65,7 +65,7 @@ fn a_pod_that_moves_is_as_wide_as_what_it_takes_by_the_measure_that_is_chosen() 
 }
 
 #[test]
-fn names_that_are_markup_stay_text() {
+fn markup_in_names_is_escaped() {
     let mut browser = open("usual.html");
     let elements = "[...document.querySelectorAll('*')].map((one) => [one.tagName, ...one.getAttributeNames()].join())";
     let usual = browser.evaluate(elements).unwrap();
@@ -83,7 +83,7 @@ fn intrude(browser: &mut Browser, server: SocketAddr) -> Value {
 }
 
 #[test]
-fn nothing_that_gets_into_the_page_can_load_or_run_anything() {
+fn content_security_policy_blocks_scripts_and_requests() {
     let mut browser = open("usual.html");
     let server = TcpListener::bind((browser.instance.address(1), 0)).unwrap();
     let address = server.local_addr().unwrap();
@@ -93,7 +93,7 @@ fn nothing_that_gets_into_the_page_can_load_or_run_anything() {
     assert_eq!(requests.try_recv(), Err(TryRecvError::Empty));
     // Without its Content Security Policy, the same page allows both.
     let unguarded = std::fs::read_to_string(page("usual.html")).unwrap().replace("Content-Security-Policy", "");
-    let file = browser.instance.folder().join("unguarded.html");
+    let file = browser.instance.work_dir().join("unguarded.html");
     std::fs::write(&file, unguarded).unwrap();
     browser.show(&file).unwrap();
     assert_eq!(intrude(&mut browser, address), json!(true));
@@ -101,7 +101,7 @@ fn nothing_that_gets_into_the_page_can_load_or_run_anything() {
 }
 
 #[test]
-fn the_keyboard_reaches_each_control_and_shows_where_it_is() {
+fn controls_are_keyboard_reachable_with_visible_focus() {
     let mut browser = open("usual.html");
     // Tab reaches only the selected radio button. The arrow keys reach the others.
     let controls = "const controls = [...document.querySelectorAll('a, summary, input:checked')]; controls.length";
@@ -121,10 +121,10 @@ fn the_keyboard_reaches_each_control_and_shows_where_it_is() {
 }
 
 #[test]
-fn who_hears_the_page_is_told_the_same() {
+fn accessibility_tree_has_roles_and_names() {
     let mut browser = open("usual.html");
     browser.evaluate(UNFOLD).unwrap();
-    let tree = browser.ask("Accessibility.getFullAXTree", &json!({})).unwrap();
+    let tree = browser.send_command("Accessibility.getFullAXTree", &json!({})).unwrap();
     let nodes: Vec<(&str, &str)> = tree["nodes"]
         .as_array()
         .unwrap()
@@ -149,7 +149,7 @@ fn who_hears_the_page_is_told_the_same() {
 }
 
 #[test]
-fn every_text_stands_out_in_light_and_in_dark() {
+fn text_has_enough_contrast_in_light_and_dark_mode() {
     for name in ["usual.html", "hostile.html"] {
         let mut browser = open(name);
         browser.evaluate(UNFOLD).unwrap();
@@ -179,7 +179,7 @@ fn nothing_is_wider_than_the_window() {
 }
 
 #[test]
-fn paper_shows_which_pods_move_also_where_they_are_folded() {
+fn print_layout_shows_collapsed_move_tables() {
     let mut browser = open("usual.html");
     browser.evaluate("document.querySelectorAll('details').forEach((one) => { one.open = false; })").unwrap();
     let is_seen = "[...document.querySelectorAll('.moves table')].map((one) => one.checkVisibility())";

@@ -7,40 +7,41 @@ mod stage;
 use std::time::Duration;
 
 use anyhow::ensure;
-use belay_e2e::world::{Belay, Namespace, USERS, policy, test_alone};
+use belay_e2e::world::{BELAY_USER_PREFIX, Belay, Namespace, policy, test_alone};
 use serde_json::json;
 
-use stage::{SOON, advise, agrees, another_leads, published, writes};
+use stage::{SOON, advise, published, transfer_leadership, wait_for_matching_plan, writes};
 
 #[test]
-fn the_plan_is_published_follows_the_cluster_costs_no_write_at_rest_and_goes_with_its_mode() {
+fn plan_is_published_updated_on_change_and_deleted() {
     test_alone("plan", async |ns: &Namespace| {
         let nodes = stage::group(ns, 3).await?;
         let belay = ns.cluster().install_belay(advise()).await?;
-        let first = agrees(ns, &belay, |plan| plan["total"]["nodes"] == 2).await?;
+        let first = wait_for_matching_plan(ns, &belay, |plan| plan["total"]["nodes"] == 2).await?;
         let table = ns.kubectl(["get", "consolidationplans"]).ok().await?;
         ensure!(table.contains("Delete") && table.lines().all(|line| line.len() <= 80), "{table}");
         ensure!(first["unread"] == json!([]), "{first}");
 
-        one_pod_keeps_the_pool(ns, &belay, &nodes).await?;
-        nothing_is_written_at_rest(ns, &belay).await?;
-        a_deleted_plan_comes_back_and_refusals_are_told(ns, &belay).await?;
-        a_kind_that_is_refused_is_unread_and_a_hold_works(ns, &belay).await?;
+        one_pod_blocks_the_pool(ns, &belay, &nodes).await?;
+        unchanged_plan_is_not_rewritten(ns, &belay).await?;
+        deleted_plan_is_recreated_and_refusals_are_shown(ns, &belay).await?;
+        forbidden_kind_is_reported_and_holds_still_work(ns, &belay).await?;
 
         belay.upgrade(json!({"consolidation": {"mode": false}})).await?;
         is_gone(ns).await?;
-        plans_alone_take_their_prices_from_a_config_map(ns, &belay).await?;
+        plan_reads_prices_from_config_map_without_holds(ns, &belay).await?;
         belay.uninstall().await?;
         is_gone(ns).await
     });
 }
 
-async fn one_pod_keeps_the_pool(ns: &Namespace, belay: &Belay, nodes: &[String]) -> anyhow::Result<()> {
+async fn one_pod_blocks_the_pool(ns: &Namespace, belay: &Belay, nodes: &[String]) -> anyhow::Result<()> {
     ns.kubectl(["annotate", &format!("pod/on-{}", nodes[0]), "karpenter.sh/do-not-disrupt=true"]).ok().await?;
     for node in &nodes[1..] {
         ns.kubectl(["delete", &format!("pod/on-{node}"), "--grace-period=0", "--force"]).ok().await?;
     }
-    agrees(ns, belay, |plan| plan["total"]["nodes"] == 0 && plan["keptBy"][0]["nodePool"] == "general").await?;
+    wait_for_matching_plan(ns, belay, |plan| plan["total"]["nodes"] == 0 && plan["keptBy"][0]["nodePool"] == "general")
+        .await?;
     ns.eventually("an Event names the pod", SOON, async || {
         let told = ["get", "events", "--all-namespaces", "--field-selector=reason=NodePoolKept"];
         let told = ns.cluster().kubectl(told).ok().await?;
@@ -53,19 +54,19 @@ async fn one_pod_keeps_the_pool(ns: &Namespace, belay: &Belay, nodes: &[String])
     Ok(())
 }
 
-async fn nothing_is_written_at_rest(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
+async fn unchanged_plan_is_not_rewritten(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
     let before = writes(ns)?;
     ns.throughout("nothing is written", Duration::from_secs(3), async || {
-        ensure!(writes(ns)? == before, "{:#?}", ns.cluster().writes_by(USERS)?.last());
+        ensure!(writes(ns)? == before, "{:#?}", ns.cluster().writes_by(BELAY_USER_PREFIX)?.last());
         Ok(())
     })
     .await?;
-    another_leads(ns, belay).await?;
-    ensure!(writes(ns)? == before, "the new leader has written: {:#?}", ns.cluster().writes_by(USERS)?);
+    transfer_leadership(ns, belay).await?;
+    ensure!(writes(ns)? == before, "the new leader has written: {:#?}", ns.cluster().writes_by(BELAY_USER_PREFIX)?);
     Ok(())
 }
 
-async fn a_deleted_plan_comes_back_and_refusals_are_told(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
+async fn deleted_plan_is_recreated_and_refusals_are_shown(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
     ns.kubectl(["delete", "consolidationplan/cluster", "--wait=false"]).ok().await?;
     ns.eventually("the plan is recreated", SOON, async || published(ns).await).await?;
     let refused = json!([{"nodePool": "general", "message": "not a NodePool"}]);
@@ -84,17 +85,17 @@ async fn a_deleted_plan_comes_back_and_refusals_are_told(ns: &Namespace, belay: 
     let kept_for = belay_e2e::clock::now().duration_since(started).as_secs() + 4;
     let annotation = format!("karpenter.sh/do-not-disrupt={kept_for}s");
     ns.kubectl(["annotate", "pods", "--all", "--overwrite", &annotation]).ok().await?;
-    agrees(ns, belay, |plan| plan["total"]["nodes"] == 1).await.map(drop)
+    wait_for_matching_plan(ns, belay, |plan| plan["total"]["nodes"] == 1).await.map(drop)
 }
 
-async fn a_kind_that_is_refused_is_unread_and_a_hold_works(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
+async fn forbidden_kind_is_reported_and_holds_still_work(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
     let role = ns.get("clusterrole", "belay-planner").await?;
     let rules = role["rules"].as_array().into_iter().flatten();
     let rules: Vec<_> = rules.filter(|rule| rule["apiGroups"] != json!(["policy"])).collect();
     let patch = format!("--patch={}", json!({"rules": rules}));
     ns.kubectl(["patch", "clusterrole/belay-planner", "--type=merge", "--field-manager=helm", &patch]).ok().await?;
     // Permissions are not checked again for a running watch, so change the leader.
-    another_leads(ns, belay).await?;
+    transfer_leadership(ns, belay).await?;
     ns.eventually("the plan reports the unreadable kind", SOON, async || {
         let unread = &published(ns).await?["unread"][0];
         ensure!(
@@ -115,7 +116,7 @@ async fn a_kind_that_is_refused_is_unread_and_a_hold_works(ns: &Namespace, belay
     Ok(())
 }
 
-async fn plans_alone_take_their_prices_from_a_config_map(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
+async fn plan_reads_prices_from_config_map_without_holds(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
     let mut values = advise();
     values["consolidation"]["instanceTypes"] = json!("types");
     values["evictionHold"] = json!({"enabled": false});

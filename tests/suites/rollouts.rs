@@ -14,7 +14,7 @@ fn with_rollout(name: &str, strategy: &Value, body: impl AsyncFnOnce(&Namespace)
     test_on(&Cluster::shared("rollouts"), name, async |ns: &Namespace| {
         let cluster = ns.cluster();
         let (program, definitions) = tokio::task::spawn_blocking(programs::argo_rollouts).await??;
-        cluster.crds(&definitions).await?;
+        cluster.install_crds(&definitions).await?;
         cluster.belay_with(json!({"admissionPolicy": {"enabled": true}})).await?;
         // The controller would listen on all addresses. With an invalid port it does not listen, but keeps running.
         let args = ["--namespaced", "-n", ns.name(), "--leader-elect=false", "--metricsPort=-1", "--healthzPort=-1"];
@@ -48,7 +48,7 @@ async fn at_rest(ns: &Namespace) -> anyhow::Result<()> {
     .await
 }
 
-async fn drained_without_a_loss(ns: &Namespace) -> anyhow::Result<()> {
+async fn drain_without_downtime(ns: &Namespace) -> anyhow::Result<()> {
     let pods = ns.pods("app=web").await?;
     let (availability, load) = (Availability::watch(ns, "web").await?, ns.load("web", 20).await?);
     ns.nodes(1).await?;
@@ -69,9 +69,9 @@ fn canary() -> Value {
 }
 
 #[test]
-fn a_canary_rollout_is_handed_over_at_rest_and_says_that_it_is_not_between_two_revisions() {
+fn canary_rollout_is_protected_except_during_update() {
     with_rollout("canary", &canary(), async |ns| {
-        drained_without_a_loss(ns).await?;
+        drain_without_downtime(ns).await?;
         ns.kubectl(["set", "env", "deployment/web", "RELEASE=2"]).ok().await?;
         condition(ns, "web", "Protected", "False", "RolloutInProgress").await?;
         ns.kubectl(["annotate", "rollout/web", "belay.dev/handover=Restart"]).ok().await?;
@@ -81,16 +81,16 @@ fn a_canary_rollout_is_handed_over_at_rest_and_says_that_it_is_not_between_two_r
 
 #[test]
 fn a_blue_green_rollout_is_handed_over() {
-    with_rollout("blue-green", &json!({"blueGreen": {"activeService": "web"}}), drained_without_a_loss);
+    with_rollout("blue-green", &json!({"blueGreen": {"activeService": "web"}}), drain_without_downtime);
 }
 
 #[test]
-fn a_rollout_is_handed_over_by_the_minimum_of_its_autoscaler() {
+fn autoscaled_rollout_surges_through_min_replicas() {
     with_rollout("autoscaled", &canary(), async |ns| {
         let target = json!({"apiVersion": "argoproj.io/v1alpha1", "kind": "Rollout", "name": "web"});
         let spec = json!({"scaleTargetRef": target, "minReplicas": 2, "maxReplicas": 5});
         apply(ns, "autoscaling/v2", "HorizontalPodAutoscaler", spec).await?;
-        drained_without_a_loss(ns).await?;
+        drain_without_downtime(ns).await?;
         let told = crate::support::events_with(ns, "web", &["HandoverStarted: Raising minReplicas"]).await?;
         ensure!(ns.get("horizontalpodautoscaler", "web").await?["spec"]["minReplicas"] == 2, "{told:#?}");
         Ok(())

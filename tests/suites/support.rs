@@ -19,8 +19,8 @@ pub(crate) const SOON: Duration = Duration::from_mins(1);
 /// Runs a test in a new namespace, with a shared Belay installation that has all presets and their CRDs.
 pub(crate) fn test_with_belay(name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>) {
     test(name, async |ns: &Namespace| {
-        for definitions in busy_support::SYSTEMS {
-            ns.cluster().crds(definitions).await?;
+        for definitions in busy_support::PRESET_CRDS {
+            ns.cluster().install_crds(definitions).await?;
         }
         ns.cluster().belay_with(busy_support::values()?).await?;
         body(ns).await
@@ -104,10 +104,12 @@ pub(crate) async fn evict(ns: &Namespace, pod: &str) -> anyhow::Result<Option<St
 }
 
 /// Retries a pod's eviction until it is allowed.
-pub(crate) async fn evict_until_it_passes(ns: &Namespace, pod: &PodInfo) -> anyhow::Result<()> {
-    ns.eventually(&format!("the eviction of {} succeeds", pod.name), SOON, async || match evict(ns, &pod.name).await? {
-        None => Ok(()),
-        Some(refusal) => bail!("{refusal}"),
+pub(crate) async fn evict_until_allowed(ns: &Namespace, pod: &PodInfo) -> anyhow::Result<()> {
+    ns.eventually(&format!("the eviction of {} succeeds", pod.name), SOON, async || {
+        match evict(ns, &pod.name).await? {
+            None => Ok(()),
+            Some(refusal) => bail!("{refusal}"),
+        }
     })
     .await
 }
@@ -136,7 +138,7 @@ pub(crate) fn ready_since(pod: &Pod) -> Option<Timestamp> {
 }
 
 /// Returns when a pod's deletion was requested, which is one grace period before its deletionTimestamp.
-pub(crate) fn asked_to_go(pod: &Pod) -> Option<Timestamp> {
+pub(crate) fn deletion_requested_at(pod: &Pod) -> Option<Timestamp> {
     let grace = SignedDuration::from_secs(pod.metadata.deletion_grace_period_seconds.unwrap_or_default());
     Some(pod.metadata.deletion_timestamp.as_ref()?.0 - grace)
 }

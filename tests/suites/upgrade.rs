@@ -8,13 +8,13 @@ use belay_e2e::programs::released::{self, Release};
 use belay_e2e::world::{Belay, Namespace, PodInfo, test_alone};
 use serde_json::Value;
 
-use crate::busy_support::{self, WORKING, held_as, told, worker};
+use crate::busy_support::{self, WORKING, ensure_held, wait_for_hints, worker};
 use crate::support::{SOON, evict, hold_in_phase, protected_web};
 
 async fn helm(ns: &Namespace, args: &[&str]) -> anyhow::Result<()> {
     let values = busy_support::values()?.to_string();
     ns.cluster().helm([args, &["--namespace=belay-system", "--wait"]].concat()).stdin(&values).ok().await?;
-    Belay::of(ns.cluster()).whole(SOON).await
+    Belay::in_cluster(ns.cluster()).wait_until_available(SOON).await
 }
 
 /// Starts a surge whose pod is unschedulable, and waits until the denial contains `words`.
@@ -29,9 +29,9 @@ async fn held(ns: &Namespace, victim: &PodInfo, words: &str) -> anyhow::Result<(
 }
 
 /// Checks that the existing holds continue, and that the handover completes once a node is added.
-async fn goes_on(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<()> {
-    held_as(ns, "worker", "PodBusy").await?;
-    told(ns, "worker", WORKING, &[]).await?;
+async fn ensure_holds_continue(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<()> {
+    ensure_held(ns, "worker", "PodBusy").await?;
+    wait_for_hints(ns, "worker", WORKING, &[]).await?;
     ensure!(evict(ns, &victim.name).await?.is_some(), "the eviction was allowed");
     ns.nodes(1).await?;
     let hold = hold_in_phase(ns, victim, "Completed").await?;
@@ -59,9 +59,9 @@ fn plans_and_snapshots_are_compatible_with_latest_release() {
     let (source, old) = (released::LATEST.source().unwrap(), released::LATEST.binary().unwrap());
     test_alone("formats", async |ns: &Namespace| {
         Belay::prepare(ns.cluster()).await?;
-        Belay::play(ns.cluster(), "old", old.clone());
-        for definitions in busy_support::SYSTEMS {
-            ns.cluster().crds(definitions).await?;
+        Belay::register_image(ns.cluster(), "old", old.clone());
+        for definitions in busy_support::PRESET_CRDS {
+            ns.cluster().install_crds(definitions).await?;
         }
         let chart = source.join("charts/belay").display().to_string();
         let values = "--set=image.repository=old,consolidation.mode=Advise";
@@ -73,8 +73,8 @@ fn plans_and_snapshots_are_compatible_with_latest_release() {
         helm(ns, &["rollback", "belay", "1"]).await?;
         ensure!(plan_with_one_more_node(ns).await? == uid, "the rollback replaced the plan");
 
-        let new = ns.cluster().command_line().await?;
-        let file = ns.cluster().control_plane().folder().join("snapshot.json.gz").display().to_string();
+        let new = ns.cluster().belay_binary().await?;
+        let file = ns.cluster().control_plane().work_dir().join("snapshot.json.gz").display().to_string();
         for (writer, reader) in [(&old, &new), (&new, &old)] {
             run(ns, writer, &["snapshot", "--file", &file]).await?;
             let nodes =
@@ -109,11 +109,11 @@ async fn plan_with_one_more_node(ns: &Namespace) -> anyhow::Result<Value> {
 fn upgrade_and_roll_back(release: Release) {
     let (old, binary) = (release.source().unwrap(), release.binary().unwrap());
     test_alone("upgraded", async |ns: &Namespace| {
-        for definitions in busy_support::SYSTEMS {
-            ns.cluster().crds(definitions).await?;
+        for definitions in busy_support::PRESET_CRDS {
+            ns.cluster().install_crds(definitions).await?;
         }
         Belay::prepare(ns.cluster()).await?;
-        Belay::play(ns.cluster(), "old", binary);
+        Belay::register_image(ns.cluster(), "old", binary);
         let chart = old.join("charts/belay").display().to_string();
         helm(ns, &["install", "belay", &chart, "--create-namespace", "--set=image.repository=old", "--values=-"])
             .await?;
@@ -133,18 +133,18 @@ fn upgrade_and_roll_back(release: Release) {
             Ok(())
         })
         .await?;
-        goes_on(ns, &victim).await?;
+        ensure_holds_continue(ns, &victim).await?;
         let victim = web.only_pod().await?;
         held(ns, &victim, "is unschedulable").await?;
 
         helm(ns, &["rollback", "belay", "1"]).await?;
-        goes_on(ns, &victim).await?;
+        ensure_holds_continue(ns, &victim).await?;
         ns.eventually("no plan is left", SOON, async || {
             let plans = ns.list("consolidationplans").await?;
             ensure!(plans.is_empty(), "{plans:?}");
             Ok(())
         })
         .await?;
-        Belay::of(ns.cluster()).uninstall().await
+        Belay::in_cluster(ns.cluster()).uninstall().await
     });
 }

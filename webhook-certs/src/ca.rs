@@ -28,14 +28,14 @@ const NAME_BYTES: usize = 4;
 /// A failure to generate a certificate or key.
 #[derive(Debug, thiserror::Error)]
 #[error("failed to generate {what}: {source}; nothing was changed and the operation will be retried")]
-pub struct MakeError {
+pub struct GenerateError {
     /// The kind of certificate that was being generated.
     pub(crate) what: &'static str,
     #[source]
     pub(crate) source: rcgen::Error,
 }
 
-impl MakeError {
+impl GenerateError {
     pub(crate) fn new(what: &'static str) -> impl FnOnce(rcgen::Error) -> Self {
         move |source| Self { what, source }
     }
@@ -69,8 +69,8 @@ impl Eq for Ca {}
 impl Ca {
     /// Generates a CA: P-256, valid from one hour before `now` for [`CA_LIFETIME`], path length 0.
     /// The common name is `name` plus eight hex digits of the key ID, which makes it unique.
-    pub fn generate(name: &str, now: Timestamp) -> Result<Self, MakeError> {
-        let fail = || MakeError::new("a CA certificate");
+    pub fn generate(name: &str, now: Timestamp) -> Result<Self, GenerateError> {
+        let fail = || GenerateError::new("a CA certificate");
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(fail())?;
         let mut params = CertificateParams::default();
         let mut key_id = params.key_identifier(&key);
@@ -89,7 +89,7 @@ impl Ca {
     }
 
     /// Builds a CA from a certificate and its key. The caller must check that they match.
-    pub(crate) fn join(certificate: Certificate, key: KeyPair) -> Result<Self, rcgen::Error> {
+    pub(crate) fn from_parts(certificate: Certificate, key: KeyPair) -> Result<Self, rcgen::Error> {
         let issuer = Issuer::from_ca_cert_der(certificate.der(), key)?;
         Ok(Self { certificate, issuer: Arc::new(issuer) })
     }

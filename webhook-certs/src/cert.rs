@@ -29,7 +29,10 @@ impl Validity {
     /// seconds, which is the precision of X.509.
     pub(crate) fn starting(now: Timestamp, lifetime: SignedDuration) -> Self {
         let now = Timestamp::from_second(now.as_second()).unwrap_or(now);
-        Self { not_before: now.checked_sub(BACKDATE).unwrap_or(Timestamp::MIN), not_after: later(now, lifetime) }
+        Self {
+            not_before: now.checked_sub(BACKDATE).unwrap_or(Timestamp::MIN),
+            not_after: saturating_add(now, lifetime),
+        }
     }
 
     pub fn contains(&self, now: Timestamp) -> bool {
@@ -38,13 +41,13 @@ impl Validity {
 
     /// Returns the time when renewal is due: two thirds through the span.
     pub fn renew_at(&self) -> Timestamp {
-        self.at_share(RENEW_SHARE.0, RENEW_SHARE.1)
+        self.at_fraction(RENEW_SHARE.0, RENEW_SHARE.1)
     }
 
     /// Returns the time `numerator / denominator` of the way through the span.
-    pub(crate) fn at_share(&self, numerator: i64, denominator: i64) -> Timestamp {
+    pub(crate) fn at_fraction(&self, numerator: i64, denominator: i64) -> Timestamp {
         let whole = self.not_after.duration_since(self.not_before).as_secs();
-        later(self.not_before, SignedDuration::from_secs(whole.saturating_mul(numerator) / denominator))
+        saturating_add(self.not_before, SignedDuration::from_secs(whole.saturating_mul(numerator) / denominator))
     }
 }
 
@@ -55,7 +58,7 @@ impl fmt::Display for Validity {
 }
 
 /// Returns `time + by`, saturating at the maximum timestamp.
-pub(crate) fn later(time: Timestamp, by: SignedDuration) -> Timestamp {
+pub(crate) fn saturating_add(time: Timestamp, by: SignedDuration) -> Timestamp {
     time.checked_add(by).unwrap_or(Timestamp::MAX)
 }
 
@@ -135,7 +138,7 @@ impl Certificate {
     }
 
     /// Returns whether trusting this certificate makes a client accept any server at `now`.
-    pub fn anchors(&self, now: Timestamp) -> bool {
+    pub fn can_anchor_at(&self, now: Timestamp) -> bool {
         self.can_anchor() && self.validity.contains(now)
     }
 

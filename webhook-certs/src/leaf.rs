@@ -16,7 +16,7 @@ use rcgen::{
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::{CertificateDer, DnsName, PrivateKeyDer, PrivatePkcs8KeyDer};
 
-use crate::ca::{Ca, MakeError, set_validity};
+use crate::ca::{Ca, GenerateError, set_validity};
 use crate::cert::{Certificate, Validity};
 use crate::crypto::provider;
 
@@ -40,7 +40,7 @@ impl Jitter {
     const WINDOW: u64 = 100;
 
     /// Derives the offset from a name, such as the pod name (64-bit FNV-1a).
-    pub fn of(name: &str) -> Self {
+    pub fn from_name(name: &str) -> Self {
         let hash = name
             .bytes()
             .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3));
@@ -70,25 +70,19 @@ pub enum LeafError {
     NoNames,
     /// A DNS name is invalid.
     #[error("{name:?} is not a DNS name; set certs.dnsNames to the names that the API server uses to call the webhook")]
-    BadName {
-        name: String,
-    },
+    BadName { name: String },
     /// The CA has expired or is not valid yet.
     #[error(
         "CA {subject:?} has expired or is not yet valid (valid from {not_before} to {not_after}); check the node's \
          clock, and check that the Belay controller is running so that it can generate a new CA"
     )]
-    SignerNotValid {
-        subject: String,
-        not_before: Timestamp,
-        not_after: Timestamp,
-    },
+    SignerNotValid { subject: String, not_before: Timestamp, not_after: Timestamp },
     /// Key generation or signing failed.
     #[error(transparent)]
-    Make(#[from] MakeError),
+    Generate(#[from] GenerateError),
     /// rustls rejected the generated certificate.
     #[error("the TLS library rejected the new serving certificate: {0}; this is a bug in Belay, please report it")]
-    Refused(#[from] rustls::Error),
+    Rejected(#[from] rustls::Error),
 }
 
 /// A signed leaf with its key. Cheap to clone.
@@ -115,7 +109,7 @@ impl Leaf {
         let mut validity = Validity::starting(now, LEAF_LIFETIME);
         validity.not_after = validity.not_after.min(authority.not_after);
 
-        let fail = || MakeError::new("a serving certificate");
+        let fail = || GenerateError::new("a serving certificate");
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(fail())?;
         let mut params = params(request)?;
         set_validity(&mut params, validity);
@@ -182,7 +176,7 @@ fn params(request: &LeafRequest) -> Result<CertificateParams, LeafError> {
 
 /// Returns the time at two thirds of the lifetime, minus the jitter.
 fn renew_at(validity: Validity, jitter: Jitter) -> Timestamp {
-    validity.at_share(2000 - 3 * i64::from(jitter.0), 3000)
+    validity.at_fraction(2000 - 3 * i64::from(jitter.0), 3000)
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@
 pub mod ca;
 pub mod cert;
 pub mod crypto;
-pub mod given;
+pub mod external;
 pub mod leaf;
 pub mod mounted;
 pub mod pair;
@@ -33,10 +33,10 @@ mod switchover;
 pub mod verify;
 
 pub use ca::Ca;
-pub use given::ExternalCa;
+pub use external::ExternalCa;
 pub use leaf::{Jitter, Leaf, LeafRequest};
-pub use mounted::Mounted;
-pub use pair::{Files, Pair};
+pub use mounted::MountedReplica;
+pub use pair::{Pair, TlsFiles};
 pub use plan::{ConfigKind, Entry, LiveCaBundle, Step, plan};
 pub use replica::Replica;
 pub use resolver::CertResolver;

@@ -5,20 +5,20 @@
 
 use jiff::Timestamp;
 
-use crate::pair::{Files, Pair, PairError};
+use crate::pair::{Pair, PairError, TlsFiles};
 use crate::plan::LiveCaBundle;
 use crate::replica::{NotReady, Tick};
 use crate::switchover::{Callers, SwitchDelay};
 
 /// A replica that serves a certificate from mounted files.
 #[derive(Debug)]
-pub struct Mounted {
+pub struct MountedReplica {
     names: Vec<String>,
     served: Option<Pair>,
     candidate: Option<(Pair, SwitchDelay)>,
 }
 
-impl Mounted {
+impl MountedReplica {
     /// Creates a replica that requires these DNS names. The first is used to verify against the bundles.
     pub fn new(names: Vec<String>) -> Self {
         Self { names, served: None, candidate: None }
@@ -34,7 +34,7 @@ impl Mounted {
     ///
     /// # Errors
     /// Fails if the files contain no valid pair. The current pair is still served.
-    pub fn tick(&mut self, files: &Files, live: &[LiveCaBundle], now: Timestamp) -> Result<Tick<Pair>, PairError> {
+    pub fn tick(&mut self, files: &TlsFiles, live: &[LiveCaBundle], now: Timestamp) -> Result<Tick<Pair>, PairError> {
         let waiting = self.candidate.take();
         let found = Pair::parse(files, &self.names, now)?;
         if self.served.as_ref().is_some_and(|served| served.chain() == found.chain()) {
@@ -47,7 +47,7 @@ impl Mounted {
         let served = self.served.as_ref().map(|pair| (pair.chain(), pair.validity()));
         if let Some(until) = waits.until(served, candidate.chain(), self.callers(live), now) {
             self.candidate = Some((candidate, waits));
-            return Ok(Tick::Held { until });
+            return Ok(Tick::Waiting { until });
         }
         self.served = Some(candidate.clone());
         Ok(Tick::Switched(candidate))

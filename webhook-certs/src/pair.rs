@@ -19,7 +19,7 @@ use crate::verify::{VerifyError, verify};
 
 /// The contents of the files of a `kubernetes.io/tls` Secret at one point in time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Files {
+pub struct TlsFiles {
     /// `tls.crt`: the leaf, then the intermediates.
     pub certificate: Vec<u8>,
     /// `tls.key`.
@@ -58,15 +58,13 @@ pub enum PairError {
     },
     /// rustls does not support the certificate or key.
     #[error("the TLS library rejected tls.crt and tls.key: {reason}; use an RSA key (2048 bits or more) or ECDSA key")]
-    Refused {
-        reason: String,
-    },
+    Rejected { reason: String },
     /// The certificate lacks a DNS name that the API server calls.
     #[error(
         "certificate {subject:?} in tls.crt is not valid for {name}; reissue it with that DNS name \
          (see certs.dnsNames)"
     )]
-    NotForName {
+    MissingDnsName {
         /// The certificate's subject.
         subject: String,
         name: String,
@@ -94,7 +92,7 @@ pub enum PairError {
         "CA {subject:?} in ca.crt lacks the keyCertSign key usage, so API servers reject certificates that it signs; \
          regenerate the CA (openssl: -addext keyUsage=critical,keyCertSign)"
     )]
-    MayNotSign {
+    MissingKeyCertSign {
         /// The CA's subject.
         subject: String,
     },
@@ -122,7 +120,7 @@ pub struct Pair {
 
 impl Pair {
     /// Parses the files and checks that the pair is valid for all `names` at `now`.
-    pub fn parse(files: &Files, names: &[String], now: Timestamp) -> Result<Self, PairError> {
+    pub fn parse(files: &TlsFiles, names: &[String], now: Timestamp) -> Result<Self, PairError> {
         let not_certificates = |detail: String| PairError::NotCertificates { detail };
         let chain = CertificateDer::pem_slice_iter(&files.certificate)
             .collect::<Result<Vec<_>, _>>()
@@ -136,7 +134,7 @@ impl Pair {
             let known =
                 ServerName::try_from(name.as_str()).is_ok_and(|name| verify_server_name(&parsed, &name).is_ok());
             if !known {
-                return Err(PairError::NotForName { subject, name: name.clone() });
+                return Err(PairError::MissingDnsName { subject, name: name.clone() });
             }
         }
         if !validity.contains(now) {
@@ -147,11 +145,11 @@ impl Pair {
             return Err(PairError::NoAuthorities);
         }
         if let Some(name) = names.first() {
-            verify(&chain, &files.authorities, name, now).map_err(|error| untrusted(error, &chain, files))?;
+            verify(&chain, &files.authorities, name, now).map_err(|error| diagnose_untrusted(error, &chain, files))?;
         }
         let certified = CertifiedKey::from_der(chain, key, provider()).map_err(|error| match error {
             rustls::Error::InconsistentKeys(_) => PairError::KeyMismatch { subject: subject.clone() },
-            other => PairError::Refused { reason: other.to_string() },
+            other => PairError::Rejected { reason: other.to_string() },
         })?;
         Ok(Self { certified: Arc::new(certified), validity, subject })
     }
@@ -178,15 +176,15 @@ impl Pair {
 }
 
 /// Converts a verification error, and recognizes the common mistakes that OpenSSL's defaults cause.
-fn untrusted(error: VerifyError, chain: &[CertificateDer<'static>], files: &Files) -> PairError {
+fn diagnose_untrusted(error: VerifyError, chain: &[CertificateDer<'static>], files: &TlsFiles) -> PairError {
     let authorities = Certificate::readable_from_pem(&files.authorities);
     let may_not_sign = authorities.iter().find(|authority| authority.is_ca && !authority.is_anchor);
     let leaf = chain.first().and_then(|leaf| Certificate::from_der(leaf.clone()).ok());
     match (may_not_sign, leaf.filter(|leaf| leaf.is_ca && !authorities.contains(leaf))) {
-        (_, Some(leaf)) if matches!(&error, VerifyError::Refused { reason } if reason.contains("CaUsedAsEndEntity")) => {
+        (_, Some(leaf)) if matches!(&error, VerifyError::Rejected { reason } if reason.contains("CaUsedAsEndEntity")) => {
             PairError::LeafIsAuthority { subject: leaf.subject }
         }
-        (Some(authority), _) => PairError::MayNotSign { subject: authority.subject.clone() },
+        (Some(authority), _) => PairError::MissingKeyCertSign { subject: authority.subject.clone() },
         _ => PairError::Untrusted(error),
     }
 }

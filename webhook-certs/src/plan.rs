@@ -23,8 +23,8 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use crate::ca::{Ca, MakeError};
-use crate::cert::{Certificate, later};
+use crate::ca::{Ca, GenerateError};
+use crate::cert::{Certificate, saturating_add};
 use crate::leaf::LEAF_LIFETIME;
 use crate::secret::CaSecret;
 
@@ -35,7 +35,7 @@ pub const SETTLE: SignedDuration = SignedDuration::from_mins(2);
 
 /// Maximum number of CAs that a Secret adopts from live bundles. Belay's bundles have at most three, and
 /// a foreign bundle that contains the whole web PKI must not fill the Secret.
-const MAX_KEPT: usize = 16;
+const MAX_ADOPTED_CAS: usize = 16;
 
 /// The kinds of objects that have a `caBundle`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -83,7 +83,7 @@ impl LiveCaBundle {
     /// Returns the certificates that are usable trust anchors at `now`, in bundle order.
     pub(crate) fn anchors(&self, now: Timestamp) -> impl Iterator<Item = Certificate> {
         let readable = Certificate::readable_from_pem(&self.ca_bundle).into_iter();
-        readable.filter(move |certificate| certificate.anchors(now))
+        readable.filter(move |certificate| certificate.can_anchor_at(now))
     }
 }
 
@@ -130,9 +130,9 @@ pub enum Step {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BundleStatus {
     /// Every webhook entry now has the complete bundle.
-    AllHold,
+    InSync,
     /// At least one entry no longer has the complete bundle, so pending waits restart.
-    NotAllHold,
+    OutOfSync,
 }
 
 /// What a [`Step::Wait`] waits for.
@@ -157,7 +157,7 @@ pub enum ApplyError {
     },
     /// Generating a CA failed.
     #[error(transparent)]
-    Make(#[from] MakeError),
+    Generate(#[from] GenerateError),
 }
 
 /// Returns the next step, given the Secret and the bundles of all of Belay's webhook entries at `now`.
@@ -167,7 +167,7 @@ pub enum ApplyError {
 pub fn plan(secret: Option<&CaSecret>, live: &[LiveCaBundle], now: Timestamp) -> Step {
     let Some(secret) = secret else {
         let mut keep = trusted_now(live, now);
-        keep.truncate(MAX_KEPT);
+        keep.truncate(MAX_ADOPTED_CAS);
         return Step::Create { keep };
     };
     let keep = to_adopt(secret, live, now);
@@ -181,13 +181,13 @@ pub fn plan(secret: Option<&CaSecret>, live: &[LiveCaBundle], now: Timestamp) ->
         // Clear the timestamp first. After the patch, nothing would show that an API server may have seen the
         // wrong bundle, and the settle time would be cut short.
         return if secret.observed_at.is_some() {
-            Step::Record(BundleStatus::NotAllHold)
+            Step::Record(BundleStatus::OutOfSync)
         } else {
             Step::PatchBundles { ca_bundle, targets }
         };
     }
-    let rotation = rotation(secret, now);
-    match (retirement(secret, now), &rotation) {
+    let rotation = plan_rotation(secret, now);
+    match (plan_retirement(secret, now), &rotation) {
         (Some(Step::Wait { until, reason }), Step::Wait { until: other, .. }) if until < *other => {
             Step::Wait { until, reason }
         }
@@ -197,13 +197,13 @@ pub fn plan(secret: Option<&CaSecret>, live: &[LiveCaBundle], now: Timestamp) ->
 }
 
 /// Plans the removal of old CAs, which is due when the last leaf they could have signed has expired.
-fn retirement(secret: &CaSecret, now: Timestamp) -> Option<Step> {
+fn plan_retirement(secret: &CaSecret, now: Timestamp) -> Option<Step> {
     secret.retiring().next()?;
-    Some(once_held_for(LEAF_LIFETIME, Step::Retire, WaitReason::Retirement, secret, now))
+    Some(after_in_sync_for(LEAF_LIFETIME, Step::Retire, WaitReason::Retirement, secret, now))
 }
 
 /// Plans the publication or activation of the next CA. Assumes that all bundles are in sync.
-fn rotation(secret: &CaSecret, now: Timestamp) -> Step {
+fn plan_rotation(secret: &CaSecret, now: Timestamp) -> Step {
     let active = secret.active().certificate().validity;
     let Some(next) = secret.next() else {
         let until = active.renew_at();
@@ -222,16 +222,16 @@ fn rotation(secret: &CaSecret, now: Timestamp) -> Step {
         // Leaves from the active CA are already rejected, so waiting cannot prevent any failed call.
         return Step::Activate;
     }
-    once_held_for(SETTLE, Step::Activate, WaitReason::Settled, secret, now)
+    after_in_sync_for(SETTLE, Step::Activate, WaitReason::Settled, secret, now)
 }
 
 /// Returns `step` once all bundles have been in sync for `time`, and a record or wait step until then.
-fn once_held_for(time: SignedDuration, step: Step, reason: WaitReason, secret: &CaSecret, now: Timestamp) -> Step {
+fn after_in_sync_for(time: SignedDuration, step: Step, reason: WaitReason, secret: &CaSecret, now: Timestamp) -> Step {
     // Ignore a future timestamp, which can only come from a wrong clock.
     let Some(since) = secret.observed_at.filter(|&at| at <= now) else {
-        return Step::Record(BundleStatus::AllHold);
+        return Step::Record(BundleStatus::InSync);
     };
-    let until = later(since, time);
+    let until = saturating_add(since, time);
     if until <= now { step } else { Step::Wait { until, reason } }
 }
 
@@ -242,7 +242,7 @@ fn to_adopt(secret: &CaSecret, live: &[LiveCaBundle], now: Timestamp) -> Vec<Cer
         return Vec::new();
     }
     trusted.retain(|certificate| !secret.bundle.contains(certificate));
-    trusted.truncate(MAX_KEPT.saturating_sub(secret.retiring().count()));
+    trusted.truncate(MAX_ADOPTED_CAS.saturating_sub(secret.retiring().count()));
     trusted
 }
 
@@ -288,7 +288,7 @@ impl Step {
         let written = match self {
             Self::PatchBundles { .. } | Self::Wait { .. } => return Ok(None),
             Self::Create { .. } if secret.is_some() => return Err(outdated()),
-            Self::Create { keep } => CaSecret::first(Ca::generate(ca_name, now)?, keep.clone()),
+            Self::Create { keep } => CaSecret::new(Ca::generate(ca_name, now)?, keep.clone()),
             Self::Adopt { keep } => adopted(known()?, keep),
             Self::Publish => published(known()?, Ca::generate(ca_name, now)?),
             Self::Record(fact) => recorded(known()?, *fact, now),
@@ -320,8 +320,8 @@ fn published(mut secret: CaSecret, next: Ca) -> CaSecret {
 
 fn recorded(mut secret: CaSecret, fact: BundleStatus, now: Timestamp) -> CaSecret {
     secret.observed_at = match fact {
-        BundleStatus::AllHold => Some(now),
-        BundleStatus::NotAllHold => None,
+        BundleStatus::InSync => Some(now),
+        BundleStatus::OutOfSync => None,
     };
     secret
 }

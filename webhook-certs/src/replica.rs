@@ -21,7 +21,7 @@ pub enum Tick<C = Leaf> {
     /// Serve this certificate from now on, by passing it to [`CertResolver`](crate::CertResolver).
     Switched(C),
     /// A new certificate is waiting, because not every API server is known to accept it yet.
-    Held {
+    Waiting {
         /// When to tick again, unless something changes earlier.
         until: Timestamp,
     },
@@ -35,26 +35,26 @@ pub struct Replica {
     checked_name: String,
     /// The active CA of the last valid Secret.
     signer: Option<Ca>,
-    served: Option<Signed>,
+    served: Option<IssuedLeaf>,
     candidate: Option<Candidate>,
 }
 
 /// A leaf and the CA that can renew it.
 #[derive(Debug)]
-struct Signed {
+struct IssuedLeaf {
     leaf: Leaf,
-    by: Ca,
+    issuer: Ca,
 }
 
 #[derive(Debug)]
 struct Candidate {
-    signed: Signed,
-    waits: SwitchDelay,
+    signed: IssuedLeaf,
+    delay: SwitchDelay,
 }
 
-impl Signed {
+impl IssuedLeaf {
     fn sign(by: &Ca, request: &LeafRequest, now: Timestamp) -> Result<Self, LeafError> {
-        Ok(Self { leaf: Leaf::sign(by, request, now)?, by: by.clone() })
+        Ok(Self { leaf: Leaf::sign(by, request, now)?, issuer: by.clone() })
     }
 
     fn is_fresh(&self, now: Timestamp) -> bool {
@@ -94,17 +94,17 @@ impl Replica {
             self.signer = Some(secret.active().clone());
         }
         let Some(signer) = self.signer.clone() else { return Ok(Tick::Unchanged) };
-        if self.served.as_ref().is_some_and(|served| served.by == signer) {
+        if self.served.as_ref().is_some_and(|served| served.issuer == signer) {
             self.candidate = None;
             return self.renew(now);
         }
         let waiting = self.candidate.take();
-        let mut candidate = match waiting.filter(|it| it.signed.by == signer && it.signed.is_fresh(now)) {
+        let mut candidate = match waiting.filter(|it| it.signed.issuer == signer && it.signed.is_fresh(now)) {
             Some(candidate) => candidate,
-            None => Candidate { signed: Signed::sign(&signer, &self.request, now)?, waits: SwitchDelay::default() },
+            None => Candidate { signed: IssuedLeaf::sign(&signer, &self.request, now)?, delay: SwitchDelay::default() },
         };
         let served = self.served().map(|leaf| (leaf.chain(), leaf.validity()));
-        let until = candidate.waits.until(served, candidate.signed.leaf.chain(), self.callers(live), now);
+        let until = candidate.delay.until(served, candidate.signed.leaf.chain(), self.callers(live), now);
         let Some(until) = until else {
             return Ok(self.switch(candidate.signed));
         };
@@ -112,7 +112,7 @@ impl Replica {
         match self.renew(now)? {
             // The served leaf can need renewal during the wait, which is long if nothing patches the bundles.
             Tick::Switched(renewed) => Ok(Tick::Switched(renewed)),
-            _ => Ok(Tick::Held { until }),
+            _ => Ok(Tick::Waiting { until }),
         }
     }
 
@@ -120,14 +120,14 @@ impl Replica {
     fn renew(&mut self, now: Timestamp) -> Result<Tick, LeafError> {
         match &self.served {
             Some(served) if !served.is_fresh(now) => {
-                let renewed = Signed::sign(&served.by, &self.request, now)?;
+                let renewed = IssuedLeaf::sign(&served.issuer, &self.request, now)?;
                 Ok(self.switch(renewed))
             }
             _ => Ok(Tick::Unchanged),
         }
     }
 
-    fn switch(&mut self, to: Signed) -> Tick {
+    fn switch(&mut self, to: IssuedLeaf) -> Tick {
         let leaf = to.leaf.clone();
         self.served = Some(to);
         Tick::Switched(leaf)

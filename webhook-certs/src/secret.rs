@@ -47,10 +47,7 @@ pub enum SecretError {
     },
     /// A certificate has no private key, or a private key has no certificate.
     #[error("the key {present} is set but {missing} is missing; {}", REMEDY)]
-    HalfPair {
-        present: &'static str,
-        missing: &'static str,
-    },
+    HalfPair { present: &'static str, missing: &'static str },
     /// The value is not PEM-encoded X.509 certificates.
     #[error("the key {key} does not contain valid PEM certificates ({detail}); {}", REMEDY)]
     NotCertificates {
@@ -61,7 +58,7 @@ pub enum SecretError {
     },
     /// A signing CA's key contains more than one certificate.
     #[error("the key {key} contains {found} certificates, but must contain exactly one; {}", REMEDY)]
-    NotOne {
+    MultipleCertificates {
         /// The key with the bad value.
         key: &'static str,
         /// The number of certificates in the value.
@@ -126,7 +123,7 @@ pub struct CaSecret {
 
 impl CaSecret {
     /// Creates a Secret in which `active` signs and the already trusted CAs in `kept` are retiring.
-    pub(crate) fn first(active: Ca, kept: Vec<Certificate>) -> Self {
+    pub(crate) fn new(active: Ca, kept: Vec<Certificate>) -> Self {
         let mut bundle = vec![active.certificate().clone()];
         bundle.extend(kept);
         Self { active, next: None, bundle, observed_at: None, other: SecretData::new() }
@@ -135,7 +132,7 @@ impl CaSecret {
     /// Parses and validates a Secret's data map.
     pub fn parse(data: &SecretData) -> Result<Self, SecretError> {
         let bundle = certificates(data, BUNDLE)?.ok_or(SecretError::Missing { key: BUNDLE })?;
-        no_other_than(&bundle, BUNDLE, Certificate::can_anchor)?;
+        ensure_all(&bundle, BUNDLE, Certificate::can_anchor)?;
         let active = signer(data, ACTIVE)?.ok_or(SecretError::Missing { key: ACTIVE.0 })?;
         let next = signer(data, NEXT)?;
         if next.as_ref() == Some(&active) {
@@ -216,7 +213,7 @@ fn certificates(data: &SecretData, key: &'static str) -> Result<Option<Vec<Certi
 
 /// Checks that every certificate satisfies `fits`. The bundle can contain an adopted serving certificate
 /// (`Step::Adopt`), but a signer must be a CA.
-fn no_other_than(
+fn ensure_all(
     certificates: &[Certificate],
     key: &'static str,
     fits: impl Fn(&Certificate) -> bool,
@@ -239,10 +236,10 @@ fn signer(data: &SecretData, keys: (&'static str, &'static str)) -> Result<Optio
             return Err(SecretError::HalfPair { present: private_key, missing: certificate_key });
         }
     };
-    no_other_than(&certificates, certificate_key, |certificate| certificate.is_ca)?;
+    ensure_all(&certificates, certificate_key, |certificate| certificate.is_ca)?;
     let found = certificates.len();
     let Ok([certificate]) = <[Certificate; 1]>::try_from(certificates) else {
-        return Err(SecretError::NotOne { key: certificate_key, found });
+        return Err(SecretError::MultipleCertificates { key: certificate_key, found });
     };
     let unreadable = |detail: String| SecretError::NotAPrivateKey { key: private_key, detail };
     let text = str::from_utf8(key).map_err(|error| unreadable(error.to_string()))?;
@@ -250,7 +247,7 @@ fn signer(data: &SecretData, keys: (&'static str, &'static str)) -> Result<Optio
     if key.public_key_raw() != certificate.public_key {
         return Err(SecretError::KeyMismatch { key: private_key, certificate: certificate_key });
     }
-    Ca::join(certificate, key)
+    Ca::from_parts(certificate, key)
         .map(Some)
         .map_err(|error| SecretError::NotCertificates { key: certificate_key, detail: error.to_string() })
 }

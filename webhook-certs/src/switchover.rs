@@ -7,7 +7,7 @@
 use jiff::Timestamp;
 use rustls_pki_types::CertificateDer;
 
-use crate::cert::{Validity, later};
+use crate::cert::{Validity, saturating_add};
 use crate::plan::{Entry, LiveCaBundle, SETTLE};
 use crate::verify::{VerifyError, verify};
 
@@ -68,7 +68,7 @@ impl SwitchDelay {
             match (accepts(served, live), accepts(candidate, live)) {
                 (true, false) => {
                     self.0 = None;
-                    return Some(later(now, SETTLE));
+                    return Some(saturating_add(now, SETTLE));
                 }
                 (false, true) => gains = true,
                 _ => {}
@@ -81,6 +81,6 @@ impl SwitchDelay {
         // A future time means that the clock was set back.
         let since = self.0.filter(|&since| since <= now).unwrap_or(now);
         self.0 = Some(since);
-        Some(later(since, SETTLE)).filter(|&until| until > now)
+        Some(saturating_add(since, SETTLE)).filter(|&until| until > now)
     }
 }

@@ -37,15 +37,13 @@ pub enum VerifyError {
     NoAuthority,
     /// The server name is invalid.
     #[error("{name:?} is not a DNS name or IP address; check certs.dnsNames")]
-    BadName {
-        name: String,
-    },
+    BadName { name: String },
     /// There is no leaf to check.
     #[error("no serving certificate has been signed yet")]
     NoLeaf,
     /// The chain does not verify. The message does not include the current time.
     #[error("the serving certificate failed verification against the CA bundle: {reason}")]
-    Refused {
+    Rejected {
         /// The reason, usually from rustls.
         reason: String,
     },
@@ -61,7 +59,7 @@ pub fn verify(chain: &[CertificateDer<'_>], ca_bundle: &[u8], name: &str, now: T
         return Err(VerifyError::NoCertificate);
     }
     if let Some(itself) = certificates.iter().find(|certificate| certificate.der() == leaf) {
-        return verify_itself(itself, &server_name, now);
+        return verify_directly_trusted(itself, &server_name, now);
     }
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(
@@ -78,11 +76,11 @@ pub fn verify(chain: &[CertificateDer<'_>], ca_bundle: &[u8], name: &str, now: T
     verifier
         .verify_server_cert(leaf, intermediates, &server_name, &[], at)
         .map(drop)
-        .map_err(|error| VerifyError::Refused { reason: without_the_time(&error) })
+        .map_err(|error| VerifyError::Rejected { reason: stable_message(&error) })
 }
 
 /// Formats a rustls error without the current time, so that the same problem always gives the same message.
-fn without_the_time(error: &rustls::Error) -> String {
+fn stable_message(error: &rustls::Error) -> String {
     let at = |time: &UnixTime| Timestamp::from_second(time.as_secs().cast_signed()).unwrap_or(Timestamp::MAX);
     match error {
         rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }) => {
@@ -96,8 +94,8 @@ fn without_the_time(error: &rustls::Error) -> String {
 }
 
 /// Verifies a leaf that appears in the bundle: it must be valid at `now`, for `name` and for server authentication.
-fn verify_itself(leaf: &Certificate, name: &ServerName<'_>, now: Timestamp) -> Result<(), VerifyError> {
-    let refused = |reason: String| Err(VerifyError::Refused { reason });
+fn verify_directly_trusted(leaf: &Certificate, name: &ServerName<'_>, now: Timestamp) -> Result<(), VerifyError> {
+    let refused = |reason: String| Err(VerifyError::Rejected { reason });
     if !leaf.validity.contains(now) {
         return refused(format!("the certificate has expired or is not yet valid (valid {})", leaf.validity));
     }

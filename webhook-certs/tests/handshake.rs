@@ -88,10 +88,10 @@ fn echo(tls: &mut Connection) -> std::io::Result<()> {
 }
 
 #[test]
-fn a_client_that_trusts_only_the_live_bundle_is_served_through_a_whole_rotation_without_a_failure() {
+fn no_handshake_fails_during_rotation() {
     let first = apply(&Step::Create { keep: vec![] }, None);
     let published = apply(&Step::Publish, Some(&first));
-    let observed = apply(&Step::Record(BundleStatus::AllHold), Some(&published));
+    let observed = apply(&Step::Record(BundleStatus::InSync), Some(&published));
     let activated = apply(&Step::Activate, Some(&observed));
     let retired = apply(&Step::Retire, Some(&activated));
     // The served and the trusted state at each stage, paired for the worst case of lagging readers.
@@ -143,7 +143,7 @@ fn a_client_that_trusts_only_the_live_bundle_is_served_through_a_whole_rotation_
 }
 
 #[test]
-fn both_protocol_versions_are_spoken_and_a_protocol_is_agreed_on() {
+fn tls_12_and_13_negotiate_alpn() {
     let secret = apply(&Step::Create { keep: vec![] }, None);
     let resolver = CertResolver::new();
     resolver.set(&leaf(&secret));
@@ -164,7 +164,7 @@ fn both_protocol_versions_are_spoken_and_a_protocol_is_agreed_on() {
 }
 
 #[test]
-fn without_a_certificate_a_handshake_is_refused_and_the_next_one_with_it_served() {
+fn handshake_fails_until_certificate_is_set() {
     let secret = apply(&Step::Create { keep: vec![] }, None);
     let resolver = CertResolver::new();
     assert!(!resolver.is_set());
@@ -176,7 +176,7 @@ fn without_a_certificate_a_handshake_is_refused_and_the_next_one_with_it_served(
 }
 
 #[test]
-fn a_leaf_made_by_a_clock_a_little_ahead_is_accepted() {
+fn leaf_signed_with_clock_skew_is_accepted() {
     let ahead = today().checked_add(SignedDuration::from_mins(50)).unwrap();
     let secret = Step::Create { keep: vec![] }.apply(None, "belay", ahead).unwrap().unwrap();
     let request = LeafRequest { dns_names: vec![NAME.into()], ips: vec![], jitter: Jitter::NONE };

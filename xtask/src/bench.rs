@@ -25,12 +25,12 @@ pub(crate) struct BenchArgs {
 }
 
 /// The benchmarks that use upstream code or a real control plane. Each has a separate binary.
-const BESIDE_UPSTREAM: [&str; 3] = ["plan", "devices", "advise"];
+const STANDALONE: [&str; 3] = ["plan", "devices", "advise"];
 
 /// Builds and runs the benchmarks.
 pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<()> {
     let (beside, others): (Vec<&str>, Vec<&str>) =
-        args.parts.iter().map(String::as_str).partition(|part| BESIDE_UPSTREAM.contains(part));
+        args.parts.iter().map(String::as_str).partition(|part| STANDALONE.contains(part));
     let mut table = String::new();
     if !others.is_empty() || beside.is_empty() {
         let is_asked = |part| others.is_empty() || others.contains(&part);
@@ -43,7 +43,7 @@ pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<()> {
         }
         table.push_str(&measure("belay", "figures", &others, &peers)?);
     }
-    for part in BESIDE_UPSTREAM.iter().filter(|part| args.parts.is_empty() || beside.contains(part)) {
+    for part in STANDALONE.iter().filter(|part| args.parts.is_empty() || beside.contains(part)) {
         let lines = measure(if *part == "advise" { "belay-e2e" } else { "belay-oracles" }, part, &[], &[])?;
         // Keep only the first table's header.
         let head = if table.is_empty() { 0 } else { 2 };
@@ -65,9 +65,9 @@ fn failed_rows(table: &str) -> Vec<&str> {
 
 /// Replaces the table in docs/benchmarks.md.
 fn write(table: &str) -> anyhow::Result<()> {
-    let path = workspace::folder().join("docs/benchmarks.md");
+    let path = workspace::root_dir().join("docs/benchmarks.md");
     let page = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    let written = put(&page, table).with_context(|| format!("{} has no table markers", path.display()))?;
+    let written = replace_table(&page, table).with_context(|| format!("{} has no table markers", path.display()))?;
     fs::write(&path, written).with_context(|| format!("cannot write {}", path.display()))
 }
 
@@ -97,7 +97,7 @@ fn measure(package: &str, bench: &str, parts: &[&str], peers: &[(&str, PathBuf)]
 }
 
 /// Replaces the text between the markers with `table`. Returns `None` if a marker is missing.
-fn put(text: &str, table: &str) -> Option<String> {
+fn replace_table(text: &str, table: &str) -> Option<String> {
     let [begin, end] = MARKS;
     let (before, rest) = text.split_once(begin)?;
     let (_, after) = rest.split_once(end)?;

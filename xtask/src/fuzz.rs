@@ -18,7 +18,7 @@ use seeds::{TARGETS, seeds};
 
 /// Returns a target's maximum input size in bytes. Unrealistically long inputs only slow the fuzzer down, and an
 /// expression over 2 KiB is rejected before it is parsed.
-fn longest(target: &str) -> usize {
+fn max_input_len(target: &str) -> usize {
     match target {
         "expression" => 2048,
         _ => 16 << 10,
@@ -31,17 +31,17 @@ pub(crate) fn run(only: Option<&str>, seconds: u64) -> anyhow::Result<()> {
         bail!("there is no fuzz target {unknown}; the targets are {}", TARGETS.join(", "));
     }
     let program = tools::FUZZ.ensure()?;
-    let folder = workspace::folder().join("fuzz");
+    let folder = workspace::root_dir().join("fuzz");
     // Use the same dependency versions as the release. Cargo adds the fuzzer's dependencies.
-    std::fs::copy(workspace::folder().join("Cargo.lock"), folder.join("Cargo.lock"))
+    std::fs::copy(workspace::root_dir().join("Cargo.lock"), folder.join("Cargo.lock"))
         .context("cannot copy Cargo.lock")?;
     for target in TARGETS.into_iter().filter(|target| only.is_none_or(|only| only == *target)) {
-        plant(&folder, target)?;
+        write_seeds(&folder, target)?;
         // No sanitizer is needed, because Belay has no unsafe code and the targets report bugs by panicking.
         let status = std::process::Command::new(&program)
-            .current_dir(workspace::folder())
+            .current_dir(workspace::root_dir())
             .args(["run", "--fuzz-dir", "fuzz", "--sanitizer", "none", target, "--"])
-            .args([format!("-max_total_time={seconds}"), format!("-max_len={}", longest(target))])
+            .args([format!("-max_total_time={seconds}"), format!("-max_len={}", max_input_len(target))])
             .args(["-timeout=10", "-rss_limit_mb=2048", "-print_final_stats=1"])
             .env("RUSTC_BOOTSTRAP", "1")
             .status()
@@ -52,10 +52,10 @@ pub(crate) fn run(only: Option<&str>, seconds: u64) -> anyhow::Result<()> {
 }
 
 /// Adds a target's seeds to its corpus, and keeps the inputs from earlier runs.
-fn plant(folder: &Path, target: &str) -> anyhow::Result<()> {
+fn write_seeds(folder: &Path, target: &str) -> anyhow::Result<()> {
     let corpus = folder.join("corpus").join(target);
     std::fs::create_dir_all(&corpus).with_context(|| format!("cannot create {}", corpus.display()))?;
-    let all: BTreeMap<String, Vec<u8>> = seeds(&workspace::folder(), target)?.into_iter().collect();
+    let all: BTreeMap<String, Vec<u8>> = seeds(&workspace::root_dir(), target)?.into_iter().collect();
     for (name, seed) in all {
         std::fs::write(corpus.join(&name), seed).with_context(|| format!("cannot write the seed {name}"))?;
     }

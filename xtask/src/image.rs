@@ -19,14 +19,14 @@ use crate::workspace;
 
 /// Largest size of the image, uncompressed, in bytes: what a node has to unpack before a webhook replica starts.
 /// It is about 1 MiB above the current size, so that growth is noticed.
-const MOST_BYTES: u64 = 42 << 20;
+const MAX_BYTES: u64 = 42 << 20;
 
 /// Every file in the image, with its permissions.
 const FILES: [(&str, u32); 2] = [("etc/ssl/certs/ca-certificates.crt", 0o644), ("usr/local/bin/belay", 0o755)];
 
 /// Builds and checks the image, and returns its version and size.
 pub(crate) fn run(log: &Path) -> anyhow::Result<String> {
-    let target = workspace::target_folder()?;
+    let target = workspace::target_dir()?;
     let folder = target.join("xtask/image");
     // Remove the containers of an earlier run. The directory is quick to recreate.
     if folder.exists() {
@@ -38,11 +38,11 @@ pub(crate) fn run(log: &Path) -> anyhow::Result<String> {
     let script = |name: &str| {
         // Compiling takes minutes. At the lowest priority, it uses only the CPU time that concurrent tests leave.
         let mut command = Command::new("nice");
-        command.args(["-n", "19"]).arg(workspace::folder().join("image").join(name));
+        command.args(["-n", "19"]).arg(workspace::root_dir().join("image").join(name));
         command
     };
-    let program = said(script("build.sh").env("CARGO_TARGET_DIR", &target), log)?;
-    said(script("rootfs.sh").arg(&program).arg(&layout), log)?;
+    let program = stdout_of(script("build.sh").env("CARGO_TARGET_DIR", &target), log)?;
+    stdout_of(script("rootfs.sh").arg(&program).arg(&layout), log)?;
     let builder = which("buildah").context("buildah is not in $PATH")?;
     fs::write(context.join("Dockerfile"), last_stage(&dockerfile()?)?)?;
     let builder = Builder { program: builder, folder: &folder, log };
@@ -57,7 +57,7 @@ pub(crate) fn run(log: &Path) -> anyhow::Result<String> {
 }
 
 fn dockerfile() -> anyhow::Result<String> {
-    fs::read_to_string(workspace::folder().join("Dockerfile")).context("cannot read the Dockerfile")
+    fs::read_to_string(workspace::root_dir().join("Dockerfile")).context("cannot read the Dockerfile")
 }
 
 /// Returns the Dockerfile's last stage, changed to copy from a directory instead of from the build stage.
@@ -85,7 +85,7 @@ impl Builder<'_> {
         let mut command = Command::new(&self.program);
         // The vfs driver uses plain directories, so nothing needs to be unmounted.
         command.current_dir(self.folder).args(["--storage-driver", "vfs", "--root"]).arg(self.folder.join("storage"));
-        said(command.arg("--runroot").arg(self.folder.join("run")).args(args), self.log)
+        stdout_of(command.arg("--runroot").arg(self.folder.join("run")).args(args), self.log)
     }
 }
 
@@ -128,13 +128,13 @@ fn check_files(root: &Path) -> anyhow::Result<u64> {
     }
     files.sort();
     let is_expected = files.iter().map(|(name, mode)| (name.as_str(), *mode)).eq(FILES);
-    ensure!(is_expected, "the image contains {}; expected {}", listed(&files), listed(&FILES));
-    ensure!(size <= MOST_BYTES, "the image has {size} bytes; at most {MOST_BYTES} are allowed");
+    ensure!(is_expected, "the image contains {}; expected {}", format_files(&files), format_files(&FILES));
+    ensure!(size <= MAX_BYTES, "the image has {size} bytes; at most {MAX_BYTES} are allowed");
     Ok(size)
 }
 
 /// Formats files as octal permissions and names.
-fn listed(files: &[(impl AsRef<str>, u32)]) -> String {
+fn format_files(files: &[(impl AsRef<str>, u32)]) -> String {
     let files: Vec<String> = files.iter().map(|(name, mode)| format!("{mode:o} {}", name.as_ref())).collect();
     files.join(", ")
 }
@@ -148,7 +148,7 @@ fn check_program(root: &Path, log: &Path) -> anyhow::Result<String> {
         command.arg("--userspec=65532:65532").arg(root).args(args).env_clear();
         command
     };
-    let version = check_version(&said(&mut chroot(&["/usr/local/bin/belay", "--version"]), log)?)?;
+    let version = check_version(&stdout_of(&mut chroot(&["/usr/local/bin/belay", "--version"]), log)?)?;
     let shell = chroot(&["/bin/sh", "-c", "true"]).stderr(Stdio::null()).status();
     ensure!(!shell.context("cannot run chroot")?.success(), "the image has a shell");
     Ok(version)
@@ -165,7 +165,7 @@ fn mebibytes(bytes: u64) -> String {
 }
 
 /// Runs a command and returns its standard output. Standard error is appended to the log.
-fn said(command: &mut Command, log: &Path) -> anyhow::Result<String> {
+fn stdout_of(command: &mut Command, log: &Path) -> anyhow::Result<String> {
     let file = fs::File::options().create(true).append(true).open(log);
     let output = command
         .stdin(Stdio::null())

@@ -22,7 +22,7 @@ const UNPUBLISHED: &str = "belay-dev/belay";
 pub(crate) fn run(image: &str) -> anyhow::Result<()> {
     let helm = which("helm").map_or_else(|| Programs::ready_made().map(|programs| programs.helm), Ok)?;
     let mut command = Command::new(&helm);
-    command.args(["template", "belay"]).arg(workspace::folder().join("charts/belay")).args(ARGUMENTS);
+    command.args(["template", "belay"]).arg(workspace::root_dir().join("charts/belay")).args(ARGUMENTS);
     let status =
         command.args(image_values(image)?).status().with_context(|| format!("cannot run {}", helm.display()))?;
     ensure!(status.success(), "helm template failed");

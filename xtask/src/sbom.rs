@@ -20,7 +20,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
 fn write() -> anyhow::Result<PathBuf> {
     let program = tools::CYCLONEDX.ensure()?;
     let output = std::process::Command::new(&program)
-        .current_dir(workspace::folder())
+        .current_dir(workspace::root_dir())
         // A Cargo subcommand expects its own name as the first argument.
         .args(["cyclonedx", "--format", "json", "--spec-version", "1.5", "--quiet"])
         .output()
@@ -29,7 +29,7 @@ fn write() -> anyhow::Result<PathBuf> {
     let mut sbom = None;
     // cargo-cyclonedx writes one file per package, but only `belay` is released.
     for package in workspace::packages()? {
-        let path = package.folder.join(format!("{}.cdx.json", package.name));
+        let path = package.directory.join(format!("{}.cdx.json", package.name));
         let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
         fs::remove_file(&path).with_context(|| format!("cannot remove {}", path.display()))?;
         if package.name == "belay" {
@@ -37,8 +37,8 @@ fn write() -> anyhow::Result<PathBuf> {
         }
     }
     let (version, text) = sbom.context("cargo-cyclonedx wrote no SBOM for the package belay")?;
-    let text = text.replace(&workspace::folder().display().to_string(), SOURCES);
-    let folder = workspace::target_folder()?.join("sbom");
+    let text = text.replace(&workspace::root_dir().display().to_string(), SOURCES);
+    let folder = workspace::target_dir()?.join("sbom");
     fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
     let path = folder.join(format!("belay-{version}.cdx.json"));
     fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;

@@ -70,7 +70,7 @@ pub(crate) fn run(args: &TestArgs) -> anyhow::Result<()> {
         ensure_requirements(stage)
             .with_context(|| format!("cannot run the stage {name} (skip it with --skip {name})"))?;
     }
-    let runner = Runner::new(workspace::target_folder()?.join("xtask"))?;
+    let runner = Runner::new(workspace::target_dir()?.join("xtask"))?;
     run_stages(&runner, &stages, args)?;
     let left = processes::ensure_none_left();
     let (totals, seconds) = (runner.into_totals(), began.elapsed().as_secs());
@@ -137,7 +137,7 @@ fn jobs_of<'a>(stage: &Stage, runner: &'a Runner, binaries: &Binaries, tier: Tie
         vec![command(stage.name.to_owned(), CORE, cargo)]
     };
     let tool = |tool: &'static tools::Tool, args: &'static [&str]| {
-        let work = move |log: &Log| log.run(Command::new(tool.ensure()?).current_dir(workspace::folder()).args(args));
+        let work = move |log: &Log| log.run(Command::new(tool.ensure()?).current_dir(workspace::root_dir()).args(args));
         vec![job(runner, stage.name.to_owned(), CORE / 4, work)]
     };
     Ok(match &stage.work {

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, ensure};
-use belay_test_programs::{cache_folder, which};
+use belay_test_programs::{cache_dir, which};
 
 use crate::workspace;
 
@@ -40,7 +40,7 @@ impl Tool {
     /// Returns the path of the binary, and installs the tool first if necessary.
     pub(crate) fn ensure(&self) -> anyhow::Result<PathBuf> {
         let Self { name, version, .. } = self;
-        let root = cache_folder()?.join("tools").join(format!("{name}-{version}"));
+        let root = cache_dir()?.join("tools").join(format!("{name}-{version}"));
         let binary = root.join("bin").join(name);
         if binary.is_file() {
             return Ok(binary);

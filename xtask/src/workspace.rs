@@ -10,7 +10,7 @@ use serde_json::Value;
 pub(crate) const BELAY_BIN: &str = "BELAY_BIN";
 
 /// Returns the workspace root.
-pub(crate) fn folder() -> PathBuf {
+pub(crate) fn root_dir() -> PathBuf {
     let own = Path::new(env!("CARGO_MANIFEST_DIR"));
     own.parent().unwrap_or(own).to_owned()
 }
@@ -18,12 +18,12 @@ pub(crate) fn folder() -> PathBuf {
 /// Returns a command that runs the current Cargo in the workspace root.
 pub(crate) fn cargo() -> Command {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.current_dir(folder());
+    cargo.current_dir(root_dir());
     cargo
 }
 
 /// Returns Cargo's target directory.
-pub(crate) fn target_folder() -> anyhow::Result<PathBuf> {
+pub(crate) fn target_dir() -> anyhow::Result<PathBuf> {
     let metadata = metadata()?;
     let target = metadata["target_directory"].as_str().context("cargo metadata has no target_directory")?;
     Ok(target.into())
@@ -69,7 +69,7 @@ pub(crate) fn build(cargo: &mut Command) -> anyhow::Result<Vec<Executable>> {
 
 /// Returns a path to the `belay` binary that stays the same file when another build replaces `target/debug/belay`.
 pub(crate) fn pin(belay: &Path, user: &str) -> anyhow::Result<PathBuf> {
-    let directory = target_folder()?.join("xtask").join(user);
+    let directory = target_dir()?.join("xtask").join(user);
     let (pinned, temporary) = (directory.join("belay"), directory.join(format!("belay.{}", std::process::id())));
     // A rename leaves the previous file intact for processes that still run it.
     std::fs::create_dir_all(&directory)
@@ -84,7 +84,7 @@ pub(crate) struct Package {
     pub(crate) name: String,
     pub(crate) version: String,
     /// The directory of its manifest.
-    pub(crate) folder: PathBuf,
+    pub(crate) directory: PathBuf,
 }
 
 pub(crate) fn packages() -> anyhow::Result<Vec<Package>> {
@@ -93,7 +93,7 @@ pub(crate) fn packages() -> anyhow::Result<Vec<Package>> {
     let read = |package: &Value| {
         let text = |field: &str| package[field].as_str().map(str::to_owned);
         let folder = Path::new(package["manifest_path"].as_str()?).parent()?.to_owned();
-        Some(Package { name: text("name")?, version: text("version")?, folder })
+        Some(Package { name: text("name")?, version: text("version")?, directory: folder })
     };
     packages.map(|package| read(package).context("cargo metadata has an incomplete package entry")).collect()
 }

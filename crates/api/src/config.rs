@@ -24,7 +24,7 @@ use belay_decide::policy::DefaultPolicy;
 use serde::{Deserialize, Deserializer};
 use thiserror::Error;
 
-pub use busy::{BusyHints, Selects};
+pub use busy::{BusyHints, RuleSelector};
 pub use certs::{Certs, CertsMode};
 pub use consolidation::{
     Consolidation, ConsolidationMode, CoverageConfig, DestinationsConfig, IsolationConfig, PreferencesConfig,
@@ -43,10 +43,7 @@ const ALWAYS_EXCLUDED: &str = "kube-system";
 #[derive(Debug, Error)]
 pub enum ConfigError {
     #[error("cannot read the configuration file {path}")]
-    Read {
-        path: PathBuf,
-        source: std::io::Error,
-    },
+    Read { path: PathBuf, source: std::io::Error },
     /// The file is not valid YAML or does not match the configuration's structure.
     #[error("invalid configuration {path}: {message}")]
     Parse {
@@ -248,13 +245,13 @@ impl Config {
     }
 
     /// Returns whether any evictions can be held, either for handovers or for busy pods.
-    pub fn holds(&self) -> bool {
+    pub fn holds_evictions(&self) -> bool {
         self.eviction_hold.enabled || self.busy_hints.enabled
     }
 
     /// Returns whether the leader runs the self-probe.
-    pub fn probes(&self) -> bool {
-        self.probe.enabled && self.holds()
+    pub fn is_probe_enabled(&self) -> bool {
+        self.probe.enabled && self.holds_evictions()
     }
 
     /// Returns the settings for the eviction decision.

@@ -16,7 +16,7 @@ use schemars::{JsonSchema, Schema};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::execution::{Execution, Refused};
+use super::execution::{Execution, RefusedNodePool};
 
 /// The name of the singleton.
 pub const NAME: &str = "cluster";
@@ -66,7 +66,7 @@ pub struct ConsolidationPlanStatus {
     /// NodePools that are listed in consolidation.executeNodePools but whose configuration does not allow Belay to
     /// remove nodes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub refused: Vec<Refused>,
+    pub refused: Vec<RefusedNodePool>,
 }
 
 /// The most recent consolidation plan.
@@ -82,7 +82,7 @@ pub struct Published {
     /// Number of entries omitted from each list to limit the size of this object. Unset if nothing was omitted. Run
     /// `belay plan -o json` for the full plan.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub left_out: Option<LeftOut>,
+    pub left_out: Option<OmittedCounts>,
 }
 
 /// Totals across all commands in the plan.
@@ -100,7 +100,7 @@ pub struct Total {
 /// plan.
 #[derive(Serialize, Clone, Debug, Default, PartialEq, Eq, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct LeftOut {
+pub struct OmittedCounts {
     /// Number of commands omitted from `status.further`.
     pub further: usize,
     /// Number of entries omitted from `status.lanes`.

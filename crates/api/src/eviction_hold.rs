@@ -212,7 +212,7 @@ pub enum HoldOutcome {
 
 impl EvictionHold {
     /// Builds the API object for a hold.
-    pub fn of(spec: &decided::HoldSpec) -> Self {
+    pub fn from_spec(spec: &decided::HoldSpec) -> Self {
         let filled = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
         Self::new(
             &decided::hold_name(spec.reason, &spec.victim_name, &spec.victim_uid),

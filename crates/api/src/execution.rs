@@ -67,7 +67,7 @@ pub struct Withdrawal {
 /// nodes.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct Refused {
+pub struct RefusedNodePool {
     /// Name of the NodePool.
     pub node_pool: String,
     /// Why Belay does not remove nodes in this NodePool, and the YAML to add to the NodePool to allow it.

@@ -4,24 +4,24 @@
 
 use belay_decide::busy::Rule;
 
-use crate::config::{Config, Selects};
+use crate::config::{Config, RuleSelector};
 
 /// The keys that every configuration requires.
-pub const NEEDED: &str = "certs: {secretName: ca, dnsNames: [belay.svc]}
+pub const REQUIRED_KEYS: &str = "certs: {secretName: ca, dnsNames: [belay.svc]}
 webhookConfigurations: {validating: b, mutating: b}
 ";
 
 /// Parses a configuration of the required keys followed by `more`.
 pub fn config(more: &str) -> Config {
-    Config::parse("config.yaml".as_ref(), &format!("{NEEDED}{more}")).expect("valid configuration")
+    Config::parse("config.yaml".as_ref(), &format!("{REQUIRED_KEYS}{more}")).expect("valid configuration")
 }
 
 /// Parses a configuration with a YAML list of busy rules.
-pub fn config_of_rules(list: &str) -> Config {
+pub fn config_with_rules(list: &str) -> Config {
     config(&format!("busyHints:\n  enabled: true\n  rules:\n    {}", list.replace('\n', "\n    ")))
 }
 
 /// Compiles a YAML list of busy rules and their selectors.
-pub fn rules(list: &str) -> (Vec<Rule>, Vec<Selects>) {
-    config_of_rules(list).busy_hints.compile().expect("parsed rules compile")
+pub fn rules(list: &str) -> (Vec<Rule>, Vec<RuleSelector>) {
+    config_with_rules(list).busy_hints.compile().expect("parsed rules compile")
 }

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn the_chart_carries_the_crds_of_these_types() {
+fn chart_crds_match_rust_types() {
     let folder = belay_testing::repository().join("charts/belay/files/crds");
     for crd in crds() {
         let file = folder.join(format!("{}.yaml", crd.spec.names.plural));

@@ -31,18 +31,18 @@ use kube::{Api, Client};
 use tokio::sync::mpsc;
 
 use super::lease::Leadership;
-use super::watch::discovery::{Resources, Served};
+use super::watch::discovery::{Resources, ServedKind};
 use crate::metrics::Metrics;
 use crate::rate::TokenBucket;
 use crate::tasks::Tasks;
-pub use call::{FIELD_MANAGER, belay_patch_params, with_timeout, within};
+pub use call::{FIELD_MANAGER, belay_patch_params, with_custom_timeout, with_timeout};
 use call::{delete_params_if_unchanged, patch_params_for};
 pub use error::ApplyError;
 use events::{EVENT_QUEUE, QueuedEvent, publish_all};
 pub use patches::patch_pod;
-use patches::{response, template_patch};
+use patches::{responder_patch, template_patch};
 use surges::{copy_patch, record_patch, replicas_patch, surge_patch};
-pub use surges::{governor_kind, governor_name, scaled_object, write_surge};
+pub use surges::{scaled_object, scaler_display_name, scaler_resource, write_surge};
 
 /// An object version that one of Belay's writes has replaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +55,7 @@ pub struct Superseded {
 
 impl Superseded {
     /// Returns the replaced version, or `None` if the write was a no-op and did not change the resourceVersion.
-    fn by(before: &ObjectRef, after: &ObjectMeta) -> Option<Self> {
+    fn from_write(before: &ObjectRef, after: &ObjectMeta) -> Option<Self> {
         let changed = after.resource_version.as_ref() != Some(&before.resource_version);
         changed.then(|| Self { uid: before.uid.clone(), version: before.resource_version.clone() })
     }
@@ -101,7 +101,7 @@ impl Applier {
         } else {
             Err(ApplyError::NotLeading { object })
         };
-        self.metrics.write(kind, result.as_ref().err().map_or("Ok", ApplyError::label));
+        self.metrics.count_write(kind, result.as_ref().err().map_or("Ok", ApplyError::label));
         result
     }
 
@@ -111,7 +111,7 @@ impl Applier {
     pub async fn perform(&self, sequence: &[Action]) -> (Vec<Superseded>, Result<(), ApplyError>) {
         let mut superseded = Vec::new();
         for action in sequence {
-            match self.one(action).await {
+            match self.perform_action(action).await {
                 Ok(old) => superseded.extend(old),
                 Err(error) => return (superseded, Err(error)),
             }
@@ -119,19 +119,19 @@ impl Applier {
         (superseded, Ok(()))
     }
 
-    async fn one(&self, action: &Action) -> Result<Option<Superseded>, ApplyError> {
+    async fn perform_action(&self, action: &Action) -> Result<Option<Superseded>, ApplyError> {
         match action {
             Action::UpdateHold { hold, status } => {
                 let write = holds::update(&self.client, hold, status);
-                let written = self.write("EvictionHoldStatus", of_hold(hold), write).await?;
-                Ok(Superseded::by(hold, &written))
+                let written = self.write("EvictionHoldStatus", describe_hold(hold), write).await?;
+                Ok(Superseded::from_write(hold, &written))
             }
-            Action::NoteRequest { hold, at } => {
+            Action::RecordRequest { hold, at } => {
                 let write = holds::note_request(&self.client, &hold.namespace, &hold.name, &hold.uid, *at);
-                self.write("EvictionHoldStatus", of_hold(hold), write).await.map(|()| None)
+                self.write("EvictionHoldStatus", describe_hold(hold), write).await.map(|()| None)
             }
             Action::DeleteHold { hold } => {
-                self.write("EvictionHold", of_hold(hold), holds::delete(&self.client, hold)).await.map(|()| None)
+                self.write("EvictionHold", describe_hold(hold), holds::delete(&self.client, hold)).await.map(|()| None)
             }
             Action::PatchTemplate { deployment, slot, records, field_manager } => {
                 let object = format!("Deployment {}/{}", deployment.namespace, deployment.name);
@@ -140,19 +140,21 @@ impl Applier {
                 self.write("Deployment", object, self.patch_template(deployment, manager, patch)).await
             }
             Action::CreateHold { namespace, spec } => {
-                let object = holds::name_of(namespace, &hold_name(spec.reason, &spec.victim_name, &spec.victim_uid));
+                let object =
+                    holds::display_name(namespace, &hold_name(spec.reason, &spec.victim_name, &spec.victim_uid));
                 let write = holds::create(&self.client, namespace, spec);
                 self.write("EvictionHold", object, write).await.map(|_| None)
             }
             Action::Surge { scaler_kind, object, number, record, field_manager } => {
                 let patch = surge_patch(*scaler_kind, object, *number, record.as_ref());
-                self.surge(*scaler_kind, object, &patch, field_manager.as_deref()).await
+                self.patch_scaler(*scaler_kind, object, &patch, field_manager.as_deref()).await
             }
-            Action::NoteSurge { scaler_kind, object, record } => {
-                self.surge(*scaler_kind, object, &record_patch(*scaler_kind, object, record.as_ref()), None).await
+            Action::UpdateSurgeRecord { scaler_kind, object, record } => {
+                self.patch_scaler(*scaler_kind, object, &record_patch(*scaler_kind, object, record.as_ref()), None)
+                    .await
             }
             Action::Scale { kind, deployment, replicas, field_manager } => {
-                self.surge(
+                self.patch_scaler(
                     kind.scaler_kind(),
                     deployment,
                     &replicas_patch(deployment, *replicas),
@@ -161,10 +163,10 @@ impl Applier {
                 .await
             }
             Action::CopySurge { kind, workload, record } => {
-                self.surge(kind.scaler_kind(), workload, &copy_patch(workload, record.as_ref()), None).await
+                self.patch_scaler(kind.scaler_kind(), workload, &copy_patch(workload, record.as_ref()), None).await
             }
             Action::DeleteReplicaSet { set } => {
-                let api = Served::built_in::<ReplicaSet>().api(&self.client, &set.namespace);
+                let api = ServedKind::built_in::<ReplicaSet>().api(&self.client, &set.namespace);
                 let object = format!("ReplicaSet {}/{}", set.namespace, set.name);
                 self.write("ReplicaSet", object, api.delete(&set.name, &delete_params_if_unchanged(set)))
                     .await
@@ -191,17 +193,17 @@ impl Applier {
     /// If an Event differs only in its note from one published in the last few minutes, it increments that Event's
     /// count and its note is lost.
     pub fn publish_event(&self, event: &Event) {
-        self.queue(QueuedEvent { event: event.clone(), is_news: false });
+        self.queue(QueuedEvent { event: event.clone(), is_distinct: false });
     }
 
     /// Queues an Event that is never merged with an earlier one, so that its note is preserved.
     pub fn publish_distinct_event(&self, event: &Event) {
-        self.queue(QueuedEvent { event: event.clone(), is_news: true });
+        self.queue(QueuedEvent { event: event.clone(), is_distinct: true });
     }
 
     fn queue(&self, queued: QueuedEvent) {
         if self.events.try_send(queued).is_err() {
-            self.metrics.write("Event", "QueueFull");
+            self.metrics.count_write("Event", "QueueFull");
         }
     }
 
@@ -214,7 +216,7 @@ impl Applier {
         let api: Api<Deployment> = Api::namespaced(self.client.clone(), &deployment.namespace);
         let params = patch_params_for(manager);
         let written = api.patch_metadata(&deployment.name, &params, &Patch::Merge(patch)).await?;
-        Ok(Superseded::by(deployment, &written.metadata))
+        Ok(Superseded::from_write(deployment, &written.metadata))
     }
 
     async fn patch_pod(
@@ -222,13 +224,13 @@ impl Applier {
         pod: &ObjectRef,
         changes: &BTreeMap<Key, Option<String>>,
     ) -> kube::Result<Option<Superseded>> {
-        Ok(Superseded::by(pod, &patch_pod(&self.client, pod, changes).await?))
+        Ok(Superseded::from_write(pod, &patch_pod(&self.client, pod, changes).await?))
     }
 
     /// Deletes an owner. Succeeds if the owner no longer exists or has a different UID.
     async fn delete_owner(&self, kind: &GroupKind, owner: &ObjectRef) -> Result<(), ApplyError> {
         let object = format!("{kind} {}/{}", owner.namespace, owner.name);
-        let Some(resource) = self.resources.of(kind).filter(Served::is_namespaced) else {
+        let Some(resource) = self.resources.get(kind).filter(ServedKind::is_namespaced) else {
             let message = "the API server does not serve this kind as a namespaced resource".to_owned();
             return Err(ApplyError::Refused { object, message });
         };
@@ -244,32 +246,32 @@ impl Applier {
         }
     }
 
-    async fn surge(
+    async fn patch_scaler(
         &self,
         scaler_kind: ScalerKind,
         object: &ObjectRef,
         patch: &serde_json::Value,
         manager: Option<&str>,
     ) -> Result<Option<Superseded>, ApplyError> {
-        let what = governor_name(scaler_kind, object);
-        let Some(kind) = governor_kind(scaler_kind, &self.resources).filter(Served::is_namespaced) else {
+        let what = scaler_display_name(scaler_kind, object);
+        let Some(kind) = scaler_resource(scaler_kind, &self.resources).filter(ServedKind::is_namespaced) else {
             let message = "the API server no longer serves this kind".to_owned();
             return Err(ApplyError::Refused { object: what, message });
         };
         let api = kind.api(&self.client, &object.namespace);
         let written = self.write(scaler_kind.kind(), what, surges::patch(&api, object, patch, manager)).await?;
-        Ok(Superseded::by(object, &written))
+        Ok(Superseded::from_write(object, &written))
     }
 
     async fn respond(&self, eviction: &ObjectRef, report: &Report) -> kube::Result<Option<Superseded>> {
         let api: Api<Eviction> = Api::namespaced(self.client.clone(), &eviction.namespace);
         let params = belay_patch_params();
-        let patch = Patch::Strategic(response(eviction, report));
+        let patch = Patch::Strategic(responder_patch(eviction, report));
         let written = api.patch_status(&eviction.name, &params, &patch).await?;
-        Ok(Superseded::by(eviction, &written.metadata))
+        Ok(Superseded::from_write(eviction, &written.metadata))
     }
 }
 
-fn of_hold(hold: &ObjectRef) -> String {
-    holds::name_of(&hold.namespace, &hold.name)
+fn describe_hold(hold: &ObjectRef) -> String {
+    holds::display_name(&hold.namespace, &hold.name)
 }

@@ -6,4 +6,4 @@ pub mod objects;
 pub mod trust;
 
 /// Number of listed objects to store before yielding the lock. A batch takes a fraction of an admission request's time.
-const AT_ONCE: usize = 32;
+const LIST_BATCH_SIZE: usize = 32;

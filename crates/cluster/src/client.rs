@@ -59,26 +59,26 @@ pub async fn connect() -> Result<Client, ClientError> {
     let mut config = infer().await?;
     config.connect_timeout = Some(CONNECT_TIMEOUT);
     config.read_timeout = Some(READ_TIMEOUT);
-    of(config)
+    from_config(config)
 }
 
 /// Creates a client with kube's retries disabled.
 ///
 /// By default kube retries a 429 or 503 response up to 15 times with backoff, so one write could hang for minutes.
 /// Every caller has its own, shorter retry policy.
-pub fn of(mut config: Config) -> Result<Client, ClientError> {
+pub fn from_config(mut config: Config) -> Result<Client, ClientError> {
     config.default_retry = false;
     Ok(Client::try_from(config)?)
 }
 
 /// Returns the API for Karpenter's NodeClaims.
 pub fn node_claims(client: &Client) -> Api<DynamicObject> {
-    of_karpenter(client, "NodeClaim", "nodeclaims")
+    karpenter_api(client, "NodeClaim", "nodeclaims")
 }
 
 /// Returns the API for Karpenter's NodePools.
 pub fn node_pools(client: &Client) -> Api<DynamicObject> {
-    of_karpenter(client, "NodePool", "nodepools")
+    karpenter_api(client, "NodePool", "nodepools")
 }
 
 /// Returns an untyped API for Nodes, which preserves all their fields.
@@ -86,7 +86,7 @@ pub fn nodes(client: &Client) -> Api<DynamicObject> {
     Api::all_with(client.clone(), &ApiResource::erase::<k8s_openapi::api::core::v1::Node>(&()))
 }
 
-fn of_karpenter(client: &Client, kind: &str, plural: &str) -> Api<DynamicObject> {
+fn karpenter_api(client: &Client, kind: &str, plural: &str) -> Api<DynamicObject> {
     let kind = GroupVersionKind::gvk("karpenter.sh", "v1", kind);
     Api::all_with(client.clone(), &ApiResource::from_gvk_with_plural(&kind, plural))
 }

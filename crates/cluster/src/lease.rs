@@ -71,7 +71,7 @@ impl Leadership {
     }
 
     /// Extends leadership until `span` after `since`, which must be a time *before* the renewal request was sent.
-    fn lead(&self, since: Instant, span: Duration) {
+    fn extend(&self, since: Instant, span: Duration) {
         // Leadership that lapsed before the renewal is announced as new, because subscribers have dropped work since.
         let ran_out = !self.is_leader();
         let until = since.duration_since(self.started) + span;
@@ -80,7 +80,7 @@ impl Leadership {
     }
 
     /// Ends leadership. Returns true if subscribers had not been notified yet.
-    fn follow(&self) -> bool {
+    fn step_down(&self) -> bool {
         self.until.store(0, Ordering::Release);
         self.changes.send_if_modified(|leading| std::mem::replace(leading, false))
     }
@@ -90,23 +90,23 @@ impl Leadership {
 impl Leadership {
     /// Acquires leadership for longer than any test runs.
     pub fn win(&self) {
-        self.lead(Instant::now(), Duration::from_hours(1));
+        self.extend(Instant::now(), Duration::from_hours(1));
     }
 
     /// Lets the renew deadline pass.
     pub fn expire(&self) {
-        self.lead(Instant::now(), Duration::ZERO);
+        self.extend(Instant::now(), Duration::ZERO);
     }
 
     /// Ends leadership.
     pub fn lose(&self) {
-        self.follow();
+        self.step_down();
     }
 }
 
 /// A Lease as this process has observed it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Seen {
+pub struct ObservedLease {
     /// `spec.holderIdentity`. Empty if the Lease has no holder.
     pub holder: String,
     /// `spec.leaseDurationSeconds` as a duration.
@@ -127,7 +127,7 @@ pub enum LeaseAction {
 }
 
 /// Returns the next action for an existing Lease.
-pub fn decide(lease: &Seen, me: &str) -> LeaseAction {
+pub fn decide(lease: &ObservedLease, me: &str) -> LeaseAction {
     if lease.holder == me {
         LeaseAction::Renew
     } else if lease.holder.is_empty() || lease.unchanged_for >= lease.duration {
@@ -148,7 +148,7 @@ pub async fn run(
     stop: CancellationToken,
 ) {
     let api: Api<Lease> = Api::namespaced(client, &namespace);
-    let mut elector = Elector { api, namespace, name, me, timing, leadership, observed: None, trouble: None };
+    let mut elector = Elector { api, namespace, name, me, timing, leadership, observed: None, last_error: None };
     while !stop.is_cancelled() {
         elector.tick().await;
         tokio::select! {
@@ -169,55 +169,55 @@ struct Elector {
     leadership: Arc<Leadership>,
     /// The Lease's latest resourceVersion, and when it was first observed.
     observed: Option<(String, Instant)>,
-    trouble: Option<String>,
+    last_error: Option<String>,
 }
 
 impl Elector {
     async fn tick(&mut self) {
         let was_leading = self.leadership.is_leader();
         let sent = Instant::now();
-        let outcome = tokio::time::timeout(self.timing.renew_deadline, self.attempt()).await;
+        let outcome = tokio::time::timeout(self.timing.renew_deadline, self.try_acquire_or_renew()).await;
         match outcome {
             Ok(Ok(true)) => {
-                self.leadership.lead(sent, self.timing.renew_deadline);
+                self.leadership.extend(sent, self.timing.renew_deadline);
                 if !was_leading {
                     tracing::info!(lease = %self.name, identity = %self.me, "became the leader");
                 }
-                self.trouble = None;
+                self.last_error = None;
             }
             Ok(Ok(false)) => {
-                if self.leadership.follow() {
+                if self.leadership.step_down() {
                     tracing::warn!(
                         lease = %self.name,
                         identity = %self.me,
                         "lost leadership: another replica holds the Lease"
                     );
                 }
-                self.trouble = None;
+                self.last_error = None;
             }
             Ok(Err(error)) => self.record_error(describe(&error, &self.namespace, &self.name)),
             Err(_) => self.record_error("the request to the API server timed out".to_owned()),
         }
         // A leader that fails to renew continues until its deadline, which `is_leader` checks. The deadline usually
         // passes between two ticks, so `was_leading` cannot detect it.
-        if !self.leadership.is_leader() && self.leadership.follow() {
+        if !self.leadership.is_leader() && self.leadership.step_down() {
             tracing::warn!(lease = %self.name, identity = %self.me, "lost leadership: failed to renew the Lease in time");
         }
     }
 
     fn record_error(&mut self, trouble: String) {
-        if self.trouble.as_ref() != Some(&trouble) {
+        if self.last_error.as_ref() != Some(&trouble) {
             tracing::warn!(lease = %self.name, error = %trouble, "leader election failed; retrying");
         }
-        self.trouble = Some(trouble);
+        self.last_error = Some(trouble);
     }
 
     /// Tries once to acquire or renew the Lease. Returns whether this process holds it afterwards.
-    async fn attempt(&mut self) -> kube::Result<bool> {
+    async fn try_acquire_or_renew(&mut self) -> kube::Result<bool> {
         let Some(mut lease) = self.api.get_opt(&self.name).await? else {
             let mut lease = Lease::default();
             lease.metadata.name = Some(self.name.clone());
-            self.stamp(&mut lease, true);
+            self.set_holder(&mut lease, true);
             return match self.api.create(&PostParams::default(), &lease).await {
                 Ok(_) => Ok(true),
                 Err(kube::Error::Api(status)) if status.code == 409 => Ok(false),
@@ -229,7 +229,7 @@ impl Elector {
         if step == LeaseAction::Yield {
             return Ok(false);
         }
-        self.stamp(&mut lease, step == LeaseAction::Acquire);
+        self.set_holder(&mut lease, step == LeaseAction::Acquire);
         match self.api.replace(&self.name, &PostParams::default(), &lease).await {
             Ok(_) => Ok(true),
             // Another replica updated the Lease first and is the leader.
@@ -238,7 +238,7 @@ impl Elector {
         }
     }
 
-    fn observe(&mut self, lease: &Lease) -> Seen {
+    fn observe(&mut self, lease: &Lease) -> ObservedLease {
         let version = lease.metadata.resource_version.clone().unwrap_or_default();
         let since = match &self.observed {
             Some((known, since)) if *known == version => *since,
@@ -247,14 +247,14 @@ impl Elector {
         self.observed = Some((version, since));
         let spec = lease.spec.as_ref();
         let seconds = spec.and_then(|spec| spec.lease_duration_seconds).unwrap_or_default();
-        Seen {
+        ObservedLease {
             holder: spec.and_then(|spec| spec.holder_identity.clone()).unwrap_or_default(),
             duration: Duration::from_secs(u64::try_from(seconds).unwrap_or_default()),
             unchanged_for: since.elapsed(),
         }
     }
 
-    fn stamp(&self, lease: &mut Lease, acquired: bool) {
+    fn set_holder(&self, lease: &mut Lease, acquired: bool) {
         let now = MicroTime(Clock::wall());
         let spec = lease.spec.get_or_insert_with(LeaseSpec::default);
         if acquired {
@@ -268,7 +268,7 @@ impl Elector {
 
     async fn give_up(&mut self) {
         let led = self.leadership.is_leader();
-        self.leadership.follow();
+        self.leadership.step_down();
         if !led {
             return;
         }

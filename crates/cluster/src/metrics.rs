@@ -19,7 +19,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
-use prometheus_client::registry::Registry;
+use prometheus_client::registry::{Metric, Registry};
 
 use certificates::Certificates;
 pub use certificates::Role;
@@ -74,18 +74,14 @@ pub struct Metrics {
     evictions: Family<Review, Counter>,
     review_seconds: Family<PathLabel, Histogram, fn() -> Histogram>,
     records: Family<ResultLabel, Counter>,
-    steered: Counter,
+    affinity_added: Counter,
     writes: Family<Write, Counter>,
     handovers: Family<Outcome, Counter>,
     holds: Family<PhaseLabel, Gauge>,
     next_deadline: Gauge<f64, AtomicU64>,
     leader: Gauge,
     watch_failing: Family<KindLabel, Gauge>,
-    busy_pods: Family<BusyLabel, Gauge>,
-    foreign_hints: Family<HintLabel, Gauge>,
-    busy_holds_ended: Family<Outcome, Counter>,
-    hint_conflicts: Counter,
-    stamped: Counter,
+    busy: Busy,
     responders: Counter,
     requests: Family<ResultLabel, Counter>,
     costs: Costs,
@@ -121,16 +117,67 @@ fn review_histogram() -> Histogram {
     Histogram::new(exponential_buckets(0.000_005, 2.0, 17))
 }
 
+/// Registers a metric, and returns a handle to it.
+fn register<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
+    let metric = M::default();
+    registry.register(name, help, metric.clone());
+    metric
+}
+
+/// The metrics of busy rules.
+#[derive(Debug)]
+struct Busy {
+    pods: Family<BusyLabel, Gauge>,
+    foreign_hints: Family<HintLabel, Gauge>,
+    holds_ended: Family<Outcome, Counter>,
+    hint_conflicts: Counter,
+    hints_added_on_create: Counter,
+}
+
+impl Busy {
+    fn register(registry: &mut Registry) -> Self {
+        Self {
+            pods: register(
+                registry,
+                "busy_pods",
+                "Current number of pods selected by a busy rule, by rule and state. Reported by the leader",
+            ),
+            foreign_hints: register(
+                registry,
+                "foreign_hints",
+                "Current number of pods on which Belay does not manage a busy rule's annotation or label because another \
+             client set it, by rule and hint (the annotation or label key). Reported by the leader",
+            ),
+            holds_ended: register(
+                registry,
+                "busy_holds_ended",
+                "Number of ended holds of busy pods and of idle pods whose owner Belay deletes, by the status.outcome of \
+             their EvictionHold",
+            ),
+            hint_conflicts: register(
+                registry,
+                "hint_conflicts",
+                "Number of times Belay stopped managing a busy rule's annotation or label on a pod because another client \
+             changed it or repeatedly removed it",
+            ),
+            hints_added_on_create: register(
+                registry,
+                "pods_stamped",
+                "Number of pods to which the webhook added a busy rule's annotations and labels at creation",
+            ),
+        }
+    }
+}
+
 impl Default for Metrics {
     fn default() -> Self {
         let mut registry = Registry::with_prefix("belay");
-        let evictions = Family::default();
-        registry.register(
+        let evictions = register(
+            &mut registry,
             "eviction_reviews",
             "Number of eviction requests that the webhook reviewed, by decision (Allow or Hold) and reason. Each retry \
              by an eviction client is counted. If evictionHold.enabled is false, only pods selected by a busy rule \
              are counted",
-            evictions.clone(),
         );
         let review_seconds = Family::new_with_constructor(review_histogram as fn() -> Histogram);
         registry.register(
@@ -138,125 +185,76 @@ impl Default for Metrics {
             "Time from receiving the last byte of an admission request to responding, by webhook path",
             review_seconds.clone(),
         );
-        let records = Family::default();
-        registry.register(
+        let records = register(
+            &mut registry,
             "hold_records",
             "Number of EvictionHold writes by the webhook, by result: Created, Exists (another replica created it \
              first), Noted (status.lastRequestedAt was updated), QueueFull (the write was dropped), or an error \
              result as in belay_writes_total",
-            records.clone(),
         );
-        let steered = Counter::default();
-        registry.register(
+        let affinity_added = register(
+            &mut registry,
             "pods_steered",
             "Number of new pods to which the webhook added a node affinity that keeps them off the node of a held pod",
-            steered.clone(),
         );
-        let writes = Family::default();
-        registry.register(
+        let writes = register(
+            &mut registry,
             "writes",
             "Number of Kubernetes API writes by the controller, by kind and result. Ok is a success. Conflict, Gone \
              and NotLeading are expected and need no action. Forbidden (missing permission or denied by admission), \
              Refused (rejected by the API server), Unreachable and QueueFull (an Event was dropped) are failures",
-            writes.clone(),
         );
-        let handovers = Family::default();
-        registry.register(
+        let handovers = register(
+            &mut registry,
             "handovers",
             "Number of handovers that ended, by the status.outcome of their EvictionHold. Holds of busy pods are \
              counted in belay_busy_holds_ended_total instead",
-            handovers.clone(),
         );
-        let holds = Family::default();
-        registry.register(
-            "holds",
-            "Current number of EvictionHolds, by phase. Reported by the leader",
-            holds.clone(),
-        );
-        let next_deadline = Gauge::default();
-        registry.register(
+        let holds =
+            register(&mut registry, "holds", "Current number of EvictionHolds, by phase. Reported by the leader");
+        let next_deadline = register(
+            &mut registry,
             "hold_next_deadline_timestamp_seconds",
             "Unix time of the earliest deadline of any EvictionHold that is not yet released, or 0 if there is none. \
              Reported by the leader",
-            next_deadline.clone(),
         );
-        let leader = Gauge::default();
-        registry.register("leader", "1 if this controller replica is the leader, otherwise 0", leader.clone());
-        let watch_failing = Family::default();
-        registry.register(
+        let leader = register(&mut registry, "leader", "1 if this controller replica is the leader, otherwise 0");
+        let watch_failing = register(
+            &mut registry,
             "watch_failing",
             "1 if the watch for this kind is failing, otherwise 0. Common causes are a missing permission or an \
              unavailable API server. While a watch fails, Belay decides from cached data that may be stale",
-            watch_failing.clone(),
         );
-        let busy_pods = Family::default();
-        registry.register(
-            "busy_pods",
-            "Current number of pods selected by a busy rule, by rule and state. Reported by the leader",
-            busy_pods.clone(),
-        );
-        let foreign_hints = Family::default();
-        registry.register(
-            "foreign_hints",
-            "Current number of pods on which Belay does not manage a busy rule's annotation or label because another \
-             client set it, by rule and hint (the annotation or label key). Reported by the leader",
-            foreign_hints.clone(),
-        );
-        let busy_holds_ended = Family::default();
-        registry.register(
-            "busy_holds_ended",
-            "Number of ended holds of busy pods and of idle pods whose owner Belay deletes, by the status.outcome of \
-             their EvictionHold",
-            busy_holds_ended.clone(),
-        );
-        let hint_conflicts = Counter::default();
-        registry.register(
-            "hint_conflicts",
-            "Number of times Belay stopped managing a busy rule's annotation or label on a pod because another client \
-             changed it or repeatedly removed it",
-            hint_conflicts.clone(),
-        );
-        let stamped = Counter::default();
-        registry.register(
-            "pods_stamped",
-            "Number of pods to which the webhook added a busy rule's annotations and labels at creation",
-            stamped.clone(),
-        );
-        let responders = Counter::default();
-        registry.register(
+        let busy = Busy::register(&mut registry);
+        let responders = register(
+            &mut registry,
             "pods_given_responder",
             "Number of new pods on which the webhook registered Belay as a responder to EvictionRequests",
-            responders.clone(),
         );
-        let requests = Family::default();
-        registry.register(
+        let requests = register(
+            &mut registry,
             "eviction_requests",
             "Number of Belay's responses to EvictionRequests, by result: Held (Belay started a hold), Completed (Belay \
              passed the request to the next responder) or Withdrawn (Belay deleted the hold again)",
-            requests.clone(),
         );
         let costs = Costs::register(&mut registry);
         let commands = Commands::register(&mut registry);
         let (probe, plans) = (Probe::register(&mut registry), Plans::register(&mut registry));
-        initial_series::from_zero(&evictions, &records, &writes, &handovers, &busy_holds_ended);
+        initial_series::initialize(&evictions, &records, &writes, &handovers, &busy.holds_ended);
         let certificates = Certificates::register(&mut registry);
         Self {
             registry: Mutex::new(registry),
             evictions,
             review_seconds,
             records,
-            steered,
+            affinity_added,
             writes,
             handovers,
             holds,
             next_deadline,
             leader,
             watch_failing,
-            busy_pods,
-            foreign_hints,
-            busy_holds_ended,
-            hint_conflicts,
-            stamped,
+            busy,
             responders,
             requests,
             costs,
@@ -282,7 +280,7 @@ impl Metrics {
     }
 
     /// Counts an eviction review.
-    pub fn eviction(&self, decision: &'static str, reason: &'static str) {
+    pub fn eviction_reviewed(&self, decision: &'static str, reason: &'static str) {
         self.evictions.get_or_create(&Review { decision, reason }).inc();
     }
 
@@ -292,27 +290,27 @@ impl Metrics {
     }
 
     /// Counts an EvictionHold write by the webhook.
-    pub fn record(&self, result: &'static str) {
+    pub fn hold_recorded(&self, result: &'static str) {
         self.records.get_or_create(&ResultLabel { result }).inc();
     }
 
     /// Counts a new pod that was given a node affinity to avoid a held pod's node.
-    pub fn steered(&self) {
-        self.steered.inc();
+    pub fn affinity_added(&self) {
+        self.affinity_added.inc();
     }
 
     /// Counts an API write.
-    pub fn write(&self, kind: &'static str, result: &'static str) {
+    pub fn count_write(&self, kind: &'static str, result: &'static str) {
         self.writes.get_or_create(&Write { kind, result }).inc();
     }
 
     /// Counts a handover whose hold was released.
-    pub fn handover(&self, outcome: &'static str) {
+    pub fn handover_ended(&self, outcome: &'static str) {
         self.handovers.get_or_create(&Outcome { outcome }).inc();
     }
 
     /// Sets the number of holds in each phase, and the next deadline as Unix time.
-    pub fn holds(&self, phases: &[(&'static str, i64)], next_deadline: Option<f64>) {
+    pub fn set_holds(&self, phases: &[(&'static str, i64)], next_deadline: Option<f64>) {
         self.holds.clear();
         for (phase, count) in phases {
             self.holds.get_or_create(&PhaseLabel { phase }).set(*count);
@@ -326,38 +324,38 @@ impl Metrics {
     }
 
     /// Adds `change` to the number of a rule's pods in this state.
-    pub fn busy_pod(&self, rule: &str, state: &'static str, change: i64) {
-        self.busy_pods.get_or_create(&BusyLabel { rule: rule.to_owned(), state }).inc_by(change);
+    pub fn adjust_busy_pods(&self, rule: &str, state: &'static str, change: i64) {
+        self.busy.pods.get_or_create(&BusyLabel { rule: rule.to_owned(), state }).inc_by(change);
     }
 
     /// Sets the number of a rule's pods on which another client owns this hint.
     pub fn foreign_hints(&self, rule: &str, hint: &str, pods: i64) {
-        self.foreign_hints.get_or_create(&HintLabel { rule: rule.to_owned(), hint: hint.to_owned() }).set(pods);
+        self.busy.foreign_hints.get_or_create(&HintLabel { rule: rule.to_owned(), hint: hint.to_owned() }).set(pods);
     }
 
     /// Clears the gauges of busy pods and foreign hints.
-    pub fn no_busy_pods(&self) {
-        self.busy_pods.clear();
-        self.foreign_hints.clear();
+    pub fn clear_busy_pods(&self) {
+        self.busy.pods.clear();
+        self.busy.foreign_hints.clear();
     }
 
     /// Counts an ended Busy or Retire hold.
     pub fn busy_hold_ended(&self, outcome: &'static str) {
-        self.busy_holds_ended.get_or_create(&Outcome { outcome }).inc();
+        self.busy.holds_ended.get_or_create(&Outcome { outcome }).inc();
     }
 
     /// Counts hints that Belay stopped managing because of a conflict with another client.
     pub fn hint_conflicts(&self, count: usize) {
-        self.hint_conflicts.inc_by(count as u64);
+        self.busy.hint_conflicts.inc_by(count as u64);
     }
 
     /// Counts a pod that was given hints at creation.
-    pub fn stamped(&self) {
-        self.stamped.inc();
+    pub fn hints_added_on_create(&self) {
+        self.busy.hints_added_on_create.inc();
     }
 
     /// Counts a new pod on which Belay was registered as a responder.
-    pub fn given_responder(&self) {
+    pub fn responder_added(&self) {
         self.responders.inc();
     }
 
@@ -369,14 +367,14 @@ impl Metrics {
     /// Records a sample for every metric, so that each one appears in the output.
     #[cfg(any(test, feature = "testing"))]
     pub fn count_everything(&self) {
-        self.eviction("Hold", "AwaitingRestart");
+        self.eviction_reviewed("Hold", "AwaitingRestart");
         self.review_seconds("/validate/eviction").observe(0.000_1);
-        self.record("Created");
-        self.write("Deployment", "Ok");
-        self.handover("HandedOver");
-        self.holds(&[("Active", 1)], Some(1.0));
+        self.hold_recorded("Created");
+        self.count_write("Deployment", "Ok");
+        self.handover_ended("HandedOver");
+        self.set_holds(&[("Active", 1)], Some(1.0));
         self.watch_failing("pods".into());
-        self.busy_pod("arc-runner", "Busy", 1);
+        self.adjust_busy_pods("arc-runner", "Busy", 1);
         self.foreign_hints("arc-runner", "karpenter.sh/do-not-disrupt", 1);
         self.busy_hold_ended("JobEnded");
         self.responded("Held");
@@ -384,7 +382,7 @@ impl Metrics {
         self.command_started("general", "Delete");
         self.cost_write("Ok");
         self.cost_ranking(0.001, 1, 0);
-        self.cost_stood_down(1, 0);
+        self.set_costs_paused(1, 0);
         let (not_before, not_after) = (jiff::Timestamp::UNIX_EPOCH, jiff::Timestamp::UNIX_EPOCH);
         self.certificate_validity(Role::Leaf, Some(webhook_certs::cert::Validity { not_before, not_after }));
         self.rotation_step(Some("Publish"));
@@ -396,7 +394,7 @@ impl Metrics {
     }
 
     /// Sets whether this replica is the leader.
-    pub fn leading(&self, leading: bool) {
+    pub fn set_leader(&self, leading: bool) {
         self.leader.set(i64::from(leading));
     }
 }

@@ -14,10 +14,10 @@ mod tests;
 
 use belay_decide::busy::hints;
 use belay_decide::cost::COST_ANNOTATION;
+use belay_decide::node_affinity::{ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
 use belay_decide::node_removal::PREEMPTION_SCHEDULED;
 use belay_decide::ownership::{MANAGED_ANNOTATION, Record};
-use belay_decide::policy::{HANDOVER_ANNOTATION, OnFailure, PolicyView, Settings, opted_in_stateful_set};
-use belay_decide::steer::{ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
+use belay_decide::policy::{HANDOVER_ANNOTATION, OnFailure, PolicyView, Settings, stateful_set_annotation_error};
 use belay_decide::view::ObjectRef;
 use belay_decide::view::hold::{HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, Outcome, Phase, WorkloadRef};
 use belay_decide::view::surge::{self, RaisedField, SURGE_LABEL, SurgeRecord};
@@ -33,8 +33,8 @@ use kube::core::Selector;
 use self::removers::tolerates_disruption;
 use super::clock::Clock;
 use super::watch::subset::{
-    ClaimSubset, Condition, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, StatefulSetSubset,
-    WordedCondition,
+    ClaimSubset, Condition, ConditionWithMessage, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset,
+    StatefulSetSubset,
 };
 use crate::hold_conditions;
 use belay_api as api;
@@ -53,7 +53,7 @@ pub struct Claim {
 pub struct StatefulSet {
     pub object: ObjectRef,
     /// The warning to report if the StatefulSet has the opt-in annotation.
-    pub mistake: Option<String>,
+    pub annotation_error: Option<String>,
 }
 
 /// Builds an object reference from metadata.
@@ -75,7 +75,7 @@ const ROLLOUT_REVISION_ANNOTATION: &str = "rollout.argoproj.io/revision";
 
 /// Maximum length in bytes of a quoted third-party message. A webhook denial can be very long, and an Event note is
 /// limited to 1,024 bytes.
-const LONGEST_QUOTE: usize = 500;
+const MAX_QUOTE_BYTES: usize = 500;
 
 /// The API server's default for `maxSurge` and `maxUnavailable` (`pkg/apis/apps/v1/defaults.go`).
 const DEFAULT_BOUND: IntOrPercent = IntOrPercent::Percent(25);
@@ -95,14 +95,14 @@ pub(super) fn annotation<'a>(meta: &'a ObjectMeta, key: &str) -> Option<&'a str>
 
 fn revision(meta: &ObjectMeta) -> Option<u64> {
     annotation(meta, ROLLOUT_REVISION_ANNOTATION)
-        .filter(|_| is_of_argo(meta))
+        .filter(|_| uses_argo_revision(meta))
         .or(annotation(meta, REVISION_ANNOTATION))?
         .parse()
         .ok()
 }
 
 /// Returns whether Argo's revision annotation applies. A manifest that was migrated between kinds can have both.
-fn is_of_argo(meta: &ObjectMeta) -> bool {
+fn uses_argo_revision(meta: &ObjectMeta) -> bool {
     annotation(meta, REVISION_ANNOTATION).is_none() || controller_uid::<String>(meta, "Rollout").is_some()
 }
 
@@ -111,12 +111,12 @@ fn template_hash<T: for<'a> From<&'a str>>(meta: &ObjectMeta) -> Option<T> {
 }
 
 /// Truncates a third-party message to about [`MAX_QUOTE_BYTES`].
-pub fn quote(words: &str) -> String {
-    words.char_indices().take_while(|(at, _)| *at < LONGEST_QUOTE).map(|(_, letter)| letter).collect()
+pub fn truncate_message(words: &str) -> String {
+    words.char_indices().take_while(|(at, _)| *at < MAX_QUOTE_BYTES).map(|(_, letter)| letter).collect()
 }
 
 /// Returns the message of the condition with this type and status.
-fn message<'a>(conditions: &'a [WordedCondition], type_: &str, status: &str) -> Option<&'a str> {
+fn message<'a>(conditions: &'a [ConditionWithMessage], type_: &str, status: &str) -> Option<&'a str> {
     let found = conditions.iter().find(|condition| condition.type_ == type_ && condition.status == status)?;
     Some(found.message.as_deref().unwrap_or_default())
 }
@@ -124,10 +124,11 @@ fn message<'a>(conditions: &'a [WordedCondition], type_: &str, status: &str) -> 
 /// Returns the surge on a workload's own replica count, and the workload's copy of its autoscaler's surge.
 pub fn surges(meta: &ObjectMeta, now: Timestamp) -> (Option<SurgeRecord>, Option<SurgeRecord>) {
     let label: Option<String> = label(meta, SURGE_LABEL);
-    let copy = |of: RaisedField| of.read(label.as_deref(), meta.uid.as_deref().unwrap_or_default(), revision(meta));
+    let copy =
+        |of: RaisedField| of.parse_label(label.as_deref(), meta.uid.as_deref().unwrap_or_default(), revision(meta));
     let record = surge::parse(annotation(meta, surge::SURGE_ANNOTATION));
     let of_autoscaler = copy(RaisedField::Minimum).map(|copy| surge::from_copy_only(copy, now));
-    (surge::of_workload(record, copy(RaisedField::Replicas), revision(meta), now), of_autoscaler)
+    (surge::resolve(record, copy(RaisedField::Replicas), revision(meta), now), of_autoscaler)
 }
 
 /// Returns the UID of the controlling owner, if it is of this kind.
@@ -183,7 +184,7 @@ pub fn node(node: &NodeSubset) -> NodeView {
         name: text(node.metadata.name.as_ref()),
         unschedulable: node.spec.unschedulable,
         taints: node.spec.taints.iter().map(|taint| taint.key.as_str().into()).collect(),
-        preemption: message(&node.status.conditions, PREEMPTION_SCHEDULED, "True").map(Preemption::read),
+        preemption: message(&node.status.conditions, PREEMPTION_SCHEDULED, "True").map(Preemption::parse),
         unreachable: message(&node.status.conditions, "Ready", "Unknown").is_some()
             || node.spec.taints.iter().any(|taint| taint.key == "node.kubernetes.io/unreachable"),
         conditions: node
@@ -206,8 +207,8 @@ pub fn replica_set(set: &ReplicaSetSubset) -> ReplicaSetView {
         deployment: controller_uid(meta, "Deployment").or_else(|| controller_uid(meta, "Rollout")),
         resource_version: text(meta.resource_version.as_ref()),
         replicas: set.spec.replicas.unwrap_or(1),
-        release: set.spec.template.release,
-        failure: message(&set.status.conditions, "ReplicaFailure", "True").map(|why| quote(why).into()),
+        template_fingerprint: set.spec.template.release,
+        failure: message(&set.status.conditions, "ReplicaFailure", "True").map(|why| truncate_message(why).into()),
         revision: revision(meta),
         template_hash: template_hash(meta),
         slot: set.spec.template.metadata.annotations.get(handover::SLOT_ANNOTATION).map(|slot| slot.as_str().into()),
@@ -228,9 +229,9 @@ pub fn claim(claim: &ClaimSubset) -> Claim {
 /// Projects a StatefulSet.
 pub fn stateful_set(set: &StatefulSetSubset) -> StatefulSet {
     let object = object_ref(&set.metadata);
-    let mistake =
-        annotation(&set.metadata, HANDOVER_ANNOTATION).and_then(|value| opted_in_stateful_set(&object.name, value));
-    StatefulSet { object, mistake }
+    let mistake = annotation(&set.metadata, HANDOVER_ANNOTATION)
+        .and_then(|value| stateful_set_annotation_error(&object.name, value));
+    StatefulSet { object, annotation_error: mistake }
 }
 
 fn bound(value: Option<&IntOrString>) -> IntOrPercent {
@@ -266,7 +267,7 @@ pub fn deployment(deployment: &DeploymentSubset) -> DeploymentView {
         spec.template.spec.volumes.iter().filter_map(|volume| volume["persistentVolumeClaim"]["claimName"].as_str());
     let failure = status.conditions.iter().find(|one| one.reason.as_deref() == Some("ReplicaSetCreateError"));
     DeploymentView {
-        failure: failure.map(|failure| quote(failure.message.as_deref().unwrap_or_default())),
+        failure: failure.map(|failure| truncate_message(failure.message.as_deref().unwrap_or_default())),
         kind: WorkloadKind::Deployment,
         namespace: meta.namespace.clone().unwrap_or_default(),
         name: meta.name.clone().unwrap_or_default(),

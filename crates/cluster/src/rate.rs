@@ -15,14 +15,14 @@ pub struct TokenBucket {
 #[derive(Debug)]
 struct State {
     tokens: f64,
-    filled: Instant,
+    last_refill: Instant,
 }
 
 impl TokenBucket {
     /// Creates a full bucket that holds two seconds of tokens.
     pub fn new(per_second: u32) -> Self {
         let per_second = f64::from(per_second.max(1));
-        Self { per_second, state: Mutex::new(State { tokens: per_second * 2.0, filled: Instant::now() }) }
+        Self { per_second, state: Mutex::new(State { tokens: per_second * 2.0, last_refill: Instant::now() }) }
     }
 
     /// Takes a token, and waits if none is available.
@@ -30,9 +30,9 @@ impl TokenBucket {
         let mut state = self.state.lock().await;
         loop {
             let now = Instant::now();
-            let gained = now.duration_since(state.filled).as_secs_f64() * self.per_second;
+            let gained = now.duration_since(state.last_refill).as_secs_f64() * self.per_second;
             state.tokens = (state.tokens + gained).min(self.per_second * 2.0);
-            state.filled = now;
+            state.last_refill = now;
             if state.tokens >= 1.0 {
                 state.tokens -= 1.0;
                 return;

@@ -39,7 +39,7 @@ pub struct Settings {
 
 impl Settings {
     /// Derives the settings from a configuration, for Belay running in `own_namespace`.
-    pub fn of(config: &Config, own_namespace: &str) -> Self {
+    pub fn from_config(config: &Config, own_namespace: &str) -> Self {
         let history_ttl = SignedDuration::try_from(config.eviction_hold.history_ttl).unwrap_or(SignedDuration::MAX);
         let doom = &config.eviction_hold.doom;
         Self {
@@ -59,7 +59,7 @@ impl Settings {
 }
 
 /// Reloads the file whenever it changes, until `stop`. An invalid file is reported once, and the old settings remain.
-pub async fn follow(
+pub async fn reload_on_change(
     path: PathBuf,
     mut current: Config,
     own_namespace: String,
@@ -84,7 +84,8 @@ pub async fn follow(
             Ok(config) if config == current => reported = None,
             Ok(config) => {
                 let costs_are_ranked = settings.load().costs_are_ranked;
-                settings.store(Arc::new(Settings { costs_are_ranked, ..Settings::of(&config, &own_namespace) }));
+                settings
+                    .store(Arc::new(Settings { costs_are_ranked, ..Settings::from_config(&config, &own_namespace) }));
                 changed();
                 let fixed = Config { eviction_hold: config.eviction_hold.clone(), ..current.clone() } != config;
                 if fixed {

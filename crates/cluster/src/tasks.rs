@@ -37,9 +37,9 @@ pub fn without_blocking<R>(work: impl FnOnce() -> R) -> R {
 #[derive(Clone, Debug)]
 pub struct Tasks {
     /// Canceled when shutdown starts. After that, tasks are allowed to exit.
-    ending: CancellationToken,
+    shutdown: CancellationToken,
     failed: CancellationToken,
-    first: Arc<OnceLock<&'static str>>,
+    first_failed: Arc<OnceLock<&'static str>>,
     /// The runtime for tasks. `None` means the caller's runtime.
     runtime: Option<Handle>,
     /// The runtime for heavy work that is not urgent. `None` means that tasks stay on `runtime`.
@@ -49,12 +49,18 @@ pub struct Tasks {
 impl Tasks {
     /// Creates a supervisor whose tasks can exit once `ending` is canceled.
     pub fn new(ending: CancellationToken) -> Self {
-        Self { ending, failed: CancellationToken::new(), first: Arc::default(), runtime: None, bulk: None }
+        Self {
+            shutdown: ending,
+            failed: CancellationToken::new(),
+            first_failed: Arc::default(),
+            runtime: None,
+            bulk: None,
+        }
     }
 
     /// Runs tasks on `runtime`, and on `bulk` [while they do bulk work](Self::spawn_with_bulk).
     #[must_use]
-    pub fn on(self, runtime: Handle, bulk: Option<Handle>) -> Self {
+    pub fn with_runtimes(self, runtime: Handle, bulk: Option<Handle>) -> Self {
         Self { runtime: Some(runtime), bulk, ..self }
     }
 
@@ -82,8 +88,8 @@ impl Tasks {
         self.runtime.clone().unwrap_or_else(Handle::current).spawn(async move {
             // The panic hook logs the panic. Only the task's exit matters here.
             let _ = AssertUnwindSafe(task).catch_unwind().await;
-            if !tasks.ending.is_cancelled() {
-                let _ = tasks.first.set(name);
+            if !tasks.shutdown.is_cancelled() {
+                let _ = tasks.first_failed.set(name);
                 tasks.failed.cancel();
             }
         })
@@ -92,15 +98,18 @@ impl Tasks {
     /// Waits until a task exits early, and returns its name.
     pub async fn failed(&self) -> &'static str {
         self.failed.cancelled().await;
-        self.first.get().copied().unwrap_or("unknown")
+        self.first_failed.get().copied().unwrap_or("unknown")
     }
 }
 
 /// Polls a task until it yields while the condition is true, and returns the task. Returns `None` if it completed.
-async fn run_until<F: Future<Output = ()>>(mut task: Pin<Box<F>>, is_so: impl Fn() -> bool) -> Option<Pin<Box<F>>> {
+async fn run_until<F: Future<Output = ()>>(
+    mut task: Pin<Box<F>>,
+    should_stop: impl Fn() -> bool,
+) -> Option<Pin<Box<F>>> {
     let running = &mut task;
     let goes_on = poll_fn(move |cx| match running.as_mut().poll(cx) {
-        Poll::Pending if !is_so() => Poll::Pending,
+        Poll::Pending if !should_stop() => Poll::Pending,
         polled => Poll::Ready(polled.is_pending()),
     });
     goes_on.await.then_some(task)

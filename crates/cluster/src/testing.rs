@@ -10,8 +10,8 @@ use belay_decide::view::surge::SurgeRecord;
 use jiff::Timestamp;
 use tokio_util::sync::CancellationToken;
 
-pub use api_server::{ApiServer, Asked, Kind, Reply};
-pub use belay_api::testing::{NEEDED, config, config_of_rules, rules};
+pub use api_server::{ApiServer, Kind, RecordedRequest, Reply};
+pub use belay_api::testing::{REQUIRED_KEYS, config, config_with_rules, rules};
 
 use crate::apply::Applier;
 use crate::lease::Leadership;

@@ -35,13 +35,13 @@ const MIN_BACKOFF: Duration = Duration::from_millis(200);
 const MAX_BACKOFF: Duration = Duration::from_millis(2500);
 
 /// An error that lasts this long is persistent. An API server restart or upgrade takes only seconds.
-const LASTING: Duration = Duration::from_secs(30);
+const PERSISTENT_AFTER: Duration = Duration::from_secs(30);
 
 /// How long a failed watch can be silent before it is restarted with a list.
 ///
 /// A reconnected watch sends no event if nothing changes, so only a list confirms the recovery. This is shorter than
 /// [`PERSISTENT_AFTER`], and long enough not to overload an API server that hangs.
-const SILENT: Duration = if cfg!(test) { Duration::from_millis(100) } else { Duration::from_secs(10) };
+const RELIST_AFTER_SILENCE: Duration = if cfg!(test) { Duration::from_millis(100) } else { Duration::from_secs(10) };
 
 /// A receiver for the objects of a watch.
 pub trait Sink<K>: Send {
@@ -60,9 +60,9 @@ pub struct Health {
     pub what: Arc<str>,
     state: Arc<Mutex<State>>,
     /// Canceled when the first list completes.
-    first: CancellationToken,
+    first_sync: CancellationToken,
     /// Canceled once it is known whether the watch can sync.
-    known: CancellationToken,
+    settled: CancellationToken,
     failing: Gauge,
     /// See [`Health::optional`].
     optional: bool,
@@ -73,11 +73,11 @@ struct State {
     synced: bool,
     /// Whether a list is in progress, so that the cache predates it.
     is_listing: bool,
-    trouble: Option<String>,
+    error: Option<String>,
     /// Since when the error has been one that needs intervention, such as a missing permission.
     final_since: Option<Instant>,
     /// Since when the watch has been failing.
-    since: Option<Instant>,
+    failing_since: Option<Instant>,
 }
 
 impl Health {
@@ -86,8 +86,8 @@ impl Health {
         Self {
             what: what.into(),
             state: Arc::default(),
-            first: CancellationToken::new(),
-            known: CancellationToken::new(),
+            first_sync: CancellationToken::new(),
+            settled: CancellationToken::new(),
             failing,
             optional: false,
         }
@@ -96,7 +96,7 @@ impl Health {
     /// Makes the watch optional: it is treated as synced once it is known that the objects cannot be listed.
     #[must_use]
     pub fn optional(self) -> Self {
-        Self { first: self.known.clone(), optional: true, ..self }
+        Self { first_sync: self.settled.clone(), optional: true, ..self }
     }
 
     /// Returns whether the watch is optional and has never completed a list.
@@ -106,13 +106,13 @@ impl Health {
 
     /// Returns whether a list has completed at least once, or an optional watch is known to be unable to sync.
     pub fn is_synced(&self) -> bool {
-        self.state.lock().synced || self.optional && self.known.is_cancelled()
+        self.state.lock().synced || self.optional && self.settled.is_cancelled()
     }
 
     /// Returns a one-line error until the watch has synced.
     pub fn ready(&self) -> Result<(), String> {
         let synced = self.is_synced();
-        match (&self.state.lock().trouble, synced) {
+        match (&self.state.lock().error, synced) {
             (_, true) => Ok(()),
             (Some(trouble), false) => Err(format!("cache of {} has not synced: {trouble}", self.what)),
             (None, false) => Err(format!("cache of {} has not synced yet", self.what)),
@@ -122,78 +122,78 @@ impl Health {
     /// Returns the current error if it has outlasted an API server restart, or is known to block the first sync.
     pub fn persistent_error(&self) -> Option<String> {
         let state = self.state.lock();
-        let lasts = state.since.is_some_and(|since| since.elapsed() >= LASTING);
-        state.trouble.as_ref().filter(|_| lasts || self.known.is_cancelled() && !state.synced).cloned()
+        let lasts = state.failing_since.is_some_and(|since| since.elapsed() >= PERSISTENT_AFTER);
+        state.error.as_ref().filter(|_| lasts || self.settled.is_cancelled() && !state.synced).cloned()
     }
 
     /// Returns whether the cache is up to date, as far as the watch can tell.
     pub fn is_current(&self) -> bool {
         let state = self.state.lock();
-        state.synced && !state.is_listing && state.trouble.is_none()
+        state.synced && !state.is_listing && state.error.is_none()
     }
 
     /// Returns whether a re-list is in progress while the cache still serves the previous objects.
-    fn is_listing_anew(&self) -> bool {
+    fn is_relisting(&self) -> bool {
         let state = self.state.lock();
         state.synced && state.is_listing
     }
 
     /// Returns the error if access to the objects is denied. After a watch has synced, only a persistent denial counts,
     /// because a starting API server denies all requests until it has loaded the RBAC roles.
-    pub fn refusal(&self) -> Option<String> {
+    pub fn access_error(&self) -> Option<String> {
         let state = self.state.lock();
-        let is_believed = state.final_since.is_some_and(|since| !state.synced || since.elapsed() >= LASTING);
-        state.trouble.as_ref().filter(|_| is_believed).cloned()
+        let is_believed = state.final_since.is_some_and(|since| !state.synced || since.elapsed() >= PERSISTENT_AFTER);
+        state.error.as_ref().filter(|_| is_believed).cloned()
     }
 
     /// Returns whether the watch has failed and not yet recovered.
     pub(super) fn is_failing(&self) -> bool {
-        self.state.lock().trouble.is_some()
+        self.state.lock().error.is_some()
     }
 
     /// Returns a one-line error until it is known whether the watch can sync.
     pub fn settled(&self) -> Result<(), String> {
-        if self.known.is_cancelled() { Ok(()) } else { self.ready() }
+        if self.settled.is_cancelled() { Ok(()) } else { self.ready() }
     }
 
     /// Marks the watch as synced and healthy, because there are currently no objects to watch.
-    pub fn absent(&self) {
+    pub fn mark_absent(&self) {
         self.failing.set(0);
-        self.synced();
+        self.mark_synced();
     }
 
     /// Records an error, and logs it if it is new. `is_final` means that the error needs intervention.
-    pub fn note(&self, trouble: &str, is_final: bool) {
+    pub fn report_error(&self, trouble: &str, is_final: bool) {
         if self.record_error(trouble, is_final) {
             tracing::warn!(what = %self.what, error = %trouble, "watch failed; retrying");
         }
     }
 
-    fn synced(&self) {
+    fn mark_synced(&self) {
         *self.state.lock() = State { synced: true, ..State::default() };
-        self.first.cancel();
-        self.known.cancel();
+        self.first_sync.cancel();
+        self.settled.cancel();
     }
 
     /// Records an error, and returns whether it differs from the previous one.
     fn record_error(&self, trouble: &str, is_final: bool) -> bool {
         let mut state = self.state.lock();
-        let lasts = state.since.get_or_insert_with(Instant::now).elapsed() >= LASTING;
-        let news = state.trouble.as_deref() != Some(trouble);
+        let lasts = state.failing_since.get_or_insert_with(Instant::now).elapsed() >= PERSISTENT_AFTER;
+        let news = state.error.as_deref() != Some(trouble);
         self.failing.set(1);
-        state.trouble = Some(trouble.to_owned());
+        state.error = Some(trouble.to_owned());
         state.final_since = is_final.then(|| state.final_since.unwrap_or_else(Instant::now));
         if is_final || lasts {
-            self.known.cancel();
+            self.settled.cancel();
         }
         news
     }
 
-    fn recovered(&self) -> bool {
+    fn clear_error(&self) -> bool {
         self.failing.set(0);
         let mut state = self.state.lock();
-        (state.since, state.final_since) = (None, None);
-        state.trouble.take().is_some()
+        (state.failing_since, state.final_since) = (None, None);
+        state.error.take().is_some()
     }
 }
 
@@ -201,12 +201,12 @@ impl Health {
 ///
 /// A decision based on a partial cache would treat objects that are not listed yet as deleted.
 pub async fn synced(health: &[Health], stop: &CancellationToken) -> bool {
-    all(health.iter().map(|health| &health.first), stop).await
+    all(health.iter().map(|health| &health.first_sync), stop).await
 }
 
 /// Waits until it is known for every watch whether it can sync. Returns false if `stop` is canceled first.
 pub async fn settled(health: impl Iterator<Item = &Health>, stop: &CancellationToken) -> bool {
-    all(health.map(|health| &health.known), stop).await
+    all(health.map(|health| &health.settled), stop).await
 }
 
 /// Waits until every watch has synced. Returns false on timeout.
@@ -291,7 +291,7 @@ impl Watches {
     {
         let health = Health::new(Arc::clone(&what), self.metrics.watch_failing(what));
         let (watching, watched) = (run(api, config, project, sink, health.clone(), self.stop.clone()), health.clone());
-        self.tasks.spawn_with_bulk(task, watching, move || watched.is_listing_anew());
+        self.tasks.spawn_with_bulk(task, watching, move || watched.is_relisting());
         health
     }
 }
@@ -317,14 +317,14 @@ pub async fn run<K, V>(
             let event = tokio::select! {
                 event = stream.next() => event,
                 () = stop.cancelled() => return,
-                () = tokio::time::sleep(SILENT), if health.is_failing() => break,
+                () = tokio::time::sleep(RELIST_AFTER_SILENCE), if health.is_failing() => break,
             };
             match event {
                 Some(Ok(event)) => {
                     // `Init` is emitted before the list request is sent, so it does not indicate recovery.
                     if !matches!(event, Event::Init) {
                         pauses = backoff();
-                        if health.recovered() {
+                        if health.clear_error() {
                             tracing::info!(what = %health.what, "watch recovered");
                         }
                     }
@@ -333,7 +333,7 @@ pub async fn run<K, V>(
                         Event::InitApply(object) => listed.extend(project(&object)),
                         Event::InitDone => {
                             sink.replace(std::mem::take(&mut listed));
-                            health.synced();
+                            health.mark_synced();
                         }
                         Event::Apply(object) => {
                             if let Some(view) = project(&object) {
@@ -348,7 +348,7 @@ pub async fn run<K, V>(
                     }
                 }
                 Some(Err(error)) => {
-                    health.note(&describe(&error), is_denied(&error));
+                    health.report_error(&describe(&error), is_denied(&error));
                     // Always wait, to avoid a tight loop if the API server rejects even a new list as too old.
                     tokio::select! {
                         () = tokio::time::sleep(pauses.next().unwrap_or(MAX_BACKOFF)) => {}

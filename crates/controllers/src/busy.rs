@@ -18,9 +18,9 @@ use kube::Api;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use super::queue::{self, RETRY, Reconciler, Written};
+use super::queue::{self, PendingWrites, RETRY, Reconciler};
 use super::{OwnPod, Shared};
-use belay_api::config::Selects;
+use belay_api::config::RuleSelector;
 use belay_cluster::apply::{ApplyError, with_timeout};
 use belay_cluster::cache::index::{BusyFacts, PodKey};
 use belay_cluster::clock::Clock;
@@ -30,20 +30,20 @@ use belay_cluster::watch::{RuleHealth, settled, synced};
 
 /// Requeue delay for a pod whose rule's inputs cannot be watched. The watch retries every few seconds and enqueues the
 /// pod when it recovers.
-const BLIND: SignedDuration = SignedDuration::from_secs(30);
+const INPUTS_UNAVAILABLE_DELAY: SignedDuration = SignedDuration::from_secs(30);
 
 /// The controller for busy hints and busy holds.
 pub struct Controller {
     pub shared: Shared,
     /// The selectors of each rule.
-    pub selects: Arc<Vec<Selects>>,
+    pub selects: Arc<Vec<RuleSelector>>,
     /// Health of the watches that busy rules need.
     pub rule_health: RuleHealth,
     /// The target of Events about a whole rule.
     pub own_pod: OwnPod,
     /// Writes that the cache does not reflect yet.
-    pub written: Written<PodKey>,
-    pub remembered: ControllerState,
+    pub pending_writes: PendingWrites<PodKey>,
+    pub state: ControllerState,
 }
 
 /// Per-pod state kept between reconciles. Cleared when leadership is lost.
@@ -52,7 +52,7 @@ pub struct ControllerState {
     memories: Mutex<HashMap<PodKey, Memory>>,
     /// The rule and state under which each governed pod is counted in the metrics.
     states: Mutex<HashMap<PodKey, (usize, State)>>,
-    foreign: Mutex<foreign::Tally>,
+    foreign: Mutex<foreign::ForeignHints>,
 }
 
 /// The decision for one pod.
@@ -60,9 +60,9 @@ enum NextStep {
     /// The plan to apply, the pod's previous memory, and the rule and state to count the pod under.
     Plan(Box<Plan>, Option<Memory>, Option<(usize, State)>),
     /// Requeue the pod after this delay.
-    Later(SignedDuration),
+    Requeue(SignedDuration),
     /// No rule governs the pod, and it has no holds.
-    Free,
+    Ungoverned,
 }
 
 impl Controller {
@@ -78,26 +78,26 @@ impl Controller {
 
     fn decide(&self, key: &PodKey, now: Timestamp) -> NextStep {
         let settings = self.shared.settings.load();
-        self.shared.index.busy(key, |BusyFacts { governed, living, holds }| {
+        self.shared.index.busy(key, |BusyFacts { governed, active_uid: living, holds }| {
             let of_pod = |seen: &StateInputs<'_>| (seen.pod.uid.to_string(), seen.pod.resource_version.to_string());
-            let pod = governed.as_ref().map(|governed| of_pod(&governed.seen));
+            let pod = governed.as_ref().map(|governed| of_pod(&governed.inputs));
             let versions = holds.iter().map(|hold| (hold.uid.clone(), hold.resource_version.clone())).chain(pod);
-            if self.written.is_cache_stale(key, versions) {
-                return NextStep::Later(RETRY);
+            if self.pending_writes.is_cache_stale(key, versions) {
+                return NextStep::Requeue(RETRY);
             }
-            if governed.as_ref().is_some_and(|governed| self.rule_health.inputs_ready(governed.number).is_err()) {
-                return NextStep::Later(BLIND);
+            if governed.as_ref().is_some_and(|governed| self.rule_health.inputs_ready(governed.rule_index).is_err()) {
+                return NextStep::Requeue(INPUTS_UNAVAILABLE_DELAY);
             }
             if governed.is_none() && holds.is_empty() {
-                return NextStep::Free;
+                return NextStep::Ungoverned;
             }
-            let number = governed.as_ref().map(|governed| governed.number);
+            let number = governed.as_ref().map(|governed| governed.rule_index);
             let siblings = governed.as_ref().map_or(0, |governed| governed.siblings);
             let node = governed.as_ref().map_or(NodeDrain::None, |governed| governed.node);
-            let governed = governed.map(|governed| (governed.rule, governed.seen));
+            let governed = governed.map(|governed| (governed.rule, governed.inputs));
             let history_ttl = settings.handovers.history_ttl;
-            let input = Input { governed, living, siblings, holds, node, history_ttl, now };
-            let before = self.remembered.memories.lock().get(key).cloned();
+            let input = Input { governed, existing_uid: living, siblings, holds, node, history_ttl, now };
+            let before = self.state.memories.lock().get(key).cloned();
             let plan = reconcile::reconcile(&input, before.as_ref());
             let counted = number.zip(plan.state);
             NextStep::Plan(Box::new(plan), before, counted)
@@ -108,26 +108,26 @@ impl Controller {
         let now = Clock::wall();
         let (plan, before, counted) = match self.decide(key, now) {
             NextStep::Plan(plan, before, counted) => (plan, before, counted),
-            NextStep::Later(pause) => return now.saturating_add(pause).ok(),
-            NextStep::Free => {
-                self.count(key, None);
-                self.written.forget(key);
-                self.remembered.memories.lock().remove(key);
+            NextStep::Requeue(pause) => return now.saturating_add(pause).ok(),
+            NextStep::Ungoverned => {
+                self.update_state_gauge(key, None);
+                self.pending_writes.forget(key);
+                self.state.memories.lock().remove(key);
                 self.count_foreign(key, None, &[]);
-                return self.forget(key, now).await;
+                return self.remove_hints(key, now).await;
             }
         };
-        self.count(key, counted);
+        self.update_state_gauge(key, counted);
         self.count_foreign(key, counted.map(|(number, _)| number), &plan.foreign);
         let mut wake = plan.wake_at;
         if plan.state.is_none() {
-            wake = wake.into_iter().chain(self.forget(key, now).await).min();
+            wake = wake.into_iter().chain(self.remove_hints(key, now).await).min();
         }
         let mut memory = plan.memory;
         for sequence in &plan.sequences {
             let is_patch = matches!(sequence.first(), Some(Action::PatchPod { .. }));
             let (superseded, result) = self.shared.applier.perform(sequence).await;
-            self.written.add(key, superseded);
+            self.pending_writes.add(key, superseded);
             match result {
                 Ok(()) => {
                     self.log_decision(key, sequence);
@@ -137,13 +137,13 @@ impl Controller {
                 }
                 Err(error) => {
                     if is_patch {
-                        memory = memory.and_then(|memory| memory.unwritten(before.as_ref()));
+                        memory = memory.and_then(|memory| memory.after_failed_patch(before.as_ref()));
                     }
-                    wake = wake.into_iter().chain([failed(key, &error, now)]).min();
+                    wake = wake.into_iter().chain([requeue_after_error(key, &error, now)]).min();
                 }
             }
         }
-        let mut memories = self.remembered.memories.lock();
+        let mut memories = self.state.memories.lock();
         match memory {
             Some(memory) => drop(memories.insert(key.clone(), memory)),
             None => drop(memories.remove(key)),
@@ -152,7 +152,7 @@ impl Controller {
     }
 
     /// Removes Belay's hints from a pod that no rule governs any more.
-    async fn forget(&self, key: &PodKey, now: Timestamp) -> Option<Timestamp> {
+    async fn remove_hints(&self, key: &PodKey, now: Timestamp) -> Option<Timestamp> {
         // Without rules, Belay has no permission to patch pods. The cleanup Job has already removed the hints.
         if self.shared.index.rules().is_empty() || !self.shared.index.has_busy_hints(key) {
             return None;
@@ -161,7 +161,7 @@ impl Controller {
         let object = format!("Pod {key}");
         let pod = match with_timeout(object, pods.get_metadata_opt(&key.name)).await {
             Ok(pod) => pod?,
-            Err(error) => return Some(failed(key, &error, now)),
+            Err(error) => return Some(requeue_after_error(key, &error, now)),
         };
         let meta = &pod.metadata;
         // A pod arrives through both the all-pods watch and its rule's watch, and either can be ahead.
@@ -173,11 +173,11 @@ impl Controller {
         let managed = project::busy::managed(meta);
         let costs_are_ranked = self.shared.settings.load().costs_are_ranked;
         let marks = project::busy::marks(meta);
-        let action = reconcile::forget(&object_ref(meta), managed.as_deref(), &marks, costs_are_ranked)?;
+        let action = reconcile::remove_hints(&object_ref(meta), managed.as_deref(), &marks, costs_are_ranked)?;
         let sequence = [action];
         match self.shared.applier.perform(&sequence).await.1 {
             Ok(()) => self.log_decision(key, &sequence),
-            Err(error) => return Some(failed(key, &error, now)),
+            Err(error) => return Some(requeue_after_error(key, &error, now)),
         }
         None
     }
@@ -211,8 +211,8 @@ impl Controller {
     }
 
     /// Updates the gauge of pods by rule and state.
-    fn count(&self, key: &PodKey, now: Option<(usize, State)>) {
-        let mut states = self.remembered.states.lock();
+    fn update_state_gauge(&self, key: &PodKey, now: Option<(usize, State)>) {
+        let mut states = self.state.states.lock();
         let before = match now {
             Some(state) => states.insert(key.clone(), state),
             None => states.remove(key),
@@ -224,7 +224,7 @@ impl Controller {
             if let Some((number, state)) = counted
                 && let Some(rule) = self.shared.index.rules().get(number)
             {
-                self.shared.metrics.busy_pod(&rule.spec.name, state.as_str(), change);
+                self.shared.metrics.adjust_busy_pods(&rule.spec.name, state.as_str(), change);
             }
         }
     }
@@ -235,8 +235,8 @@ fn is_ending(status: &HoldStatus) -> bool {
     status.released_at.is_some_and(|at| status.completed_at.is_none_or(|completed| completed == at))
 }
 
-fn failed(key: &PodKey, error: &ApplyError, now: Timestamp) -> Timestamp {
-    queue::pod_failed(key, "busy hints or EvictionHold", error, 0, now)
+fn requeue_after_error(key: &PodKey, error: &ApplyError, now: Timestamp) -> Timestamp {
+    queue::handle_pod_write_error(key, "busy hints or EvictionHold", error, 0, now)
 }
 
 impl Reconciler for Controller {
@@ -264,10 +264,10 @@ impl Reconciler for Controller {
 
     fn observe(&self, leading: bool) {
         if !leading {
-            self.remembered.memories.lock().clear();
-            self.remembered.states.lock().clear();
-            *self.remembered.foreign.lock() = foreign::Tally::default();
-            self.shared.metrics.no_busy_pods();
+            self.state.memories.lock().clear();
+            self.state.states.lock().clear();
+            *self.state.foreign.lock() = foreign::ForeignHints::default();
+            self.shared.metrics.clear_busy_pods();
         }
     }
 }

@@ -14,14 +14,14 @@ pub struct BusyPods {
 
 impl BusyPods {
     /// Returns whether the watches of governed pods have synced. Until then, [`BusyPods::list`] may miss pods.
-    pub fn are_known(&self) -> bool {
+    pub fn is_synced(&self) -> bool {
         self.health.are_governed_pods_synced()
     }
 
     /// Returns the sorted namespaces and names of busy or starting pods.
     ///
     /// This evaluates the rules for every governed pod, so call it on the planner's thread.
-    pub fn now(&self) -> Vec<(String, String)> {
+    pub fn list(&self) -> Vec<(String, String)> {
         let mut pods = self.index.busy_or_starting_pods(|rule| self.health.inputs_ready(rule).is_ok(), Clock::wall());
         pods.sort_unstable();
         pods

@@ -22,7 +22,7 @@ use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 use webhook_certs::cert::Certificate;
 use webhook_certs::plan::WaitReason;
-use webhook_certs::{CaSecret, ConfigKind, Entry, ExternalCa, LiveCaBundle, Step, given, plan};
+use webhook_certs::{CaSecret, ConfigKind, Entry, ExternalCa, LiveCaBundle, Step, external, plan};
 
 use belay_api::config::WebhookConfigurations;
 use belay_cluster::apply::{Applier, ApplyError, FIELD_MANAGER, belay_patch_params, with_timeout};
@@ -58,7 +58,7 @@ enum StepError {
     Unreadable(#[from] mounted::ReadError),
     /// The mounted file contains no usable CA certificate.
     #[error(transparent)]
-    Unusable(#[from] given::ExternalCaError),
+    Unusable(#[from] external::ExternalCaError),
 }
 
 impl StepError {
@@ -91,7 +91,7 @@ pub struct Controller {
     pub namespace: String,
     /// This process's pod, used to find the Secret's owner.
     pub pod_name: Option<String>,
-    pub source: Source,
+    pub source: CaSource,
     /// Names of Belay's webhook configurations.
     pub configurations: WebhookConfigurations,
     pub leadership: Arc<Leadership>,
@@ -100,14 +100,14 @@ pub struct Controller {
 }
 
 /// The source of CA certificates.
-pub enum Source {
+pub enum CaSource {
     /// Belay generates the CA and stores it in the Secret with this name.
-    Own(String),
+    Generated(String),
     /// The CA is read from `ca.crt` in this directory. The second field tracks the CAs seen during this leadership term.
     Files(PathBuf, Option<ExternalCa>),
 }
 
-impl Source {
+impl CaSource {
     /// Creates a source that reads `ca.crt` in this directory.
     pub fn files(folder: PathBuf) -> Self {
         Self::Files(folder, None)
@@ -116,14 +116,14 @@ impl Source {
     /// Returns the reconcile interval when nothing changes.
     fn tick(&self) -> Duration {
         match self {
-            Self::Own(_) => TICK,
+            Self::Generated(_) => TICK,
             Self::Files(..) => mounted::POLL,
         }
     }
 }
 
 /// Belay's webhook configurations, as read from the API server.
-struct Live {
+struct LiveConfigurations {
     validating: Option<ValidatingWebhookConfiguration>,
     mutating: Option<MutatingWebhookConfiguration>,
     bundles: Vec<LiveCaBundle>,
@@ -149,7 +149,7 @@ impl Controller {
     /// Reconciles once and returns the delay until the next run. The error in `reported` is not logged again.
     async fn reconcile(&mut self, reported: &mut Option<String>) -> Duration {
         if !self.leadership.is_leader() {
-            self.forget();
+            self.clear_leader_state();
             return TICK;
         }
         if self.trust.ready().is_err() {
@@ -163,13 +163,13 @@ impl Controller {
                 self.source.tick()
             }
             Err(error) => {
-                self.failed(&error, reported);
+                self.report_error(&error, reported);
                 RETRY
             }
         }
     }
 
-    fn failed(&self, error: &StepError, reported: &mut Option<String>) {
+    fn report_error(&self, error: &StepError, reported: &mut Option<String>) {
         if error.is_benign() {
             return;
         }
@@ -186,10 +186,10 @@ impl Controller {
     }
 
     /// Clears the metrics and CA history, which become stale once another replica is the leader.
-    fn forget(&mut self) {
+    fn clear_leader_state(&mut self) {
         self.metrics.certificate_validity(Role::Authority, None);
         self.metrics.rotation_step(None);
-        if let Source::Files(_, memory) = &mut self.source {
+        if let CaSource::Files(_, memory) = &mut self.source {
             *memory = None;
         }
     }
@@ -197,23 +197,23 @@ impl Controller {
     /// Executes one step. Returns `true` if it wrote anything.
     async fn step(&mut self) -> Result<bool, StepError> {
         match &mut self.source {
-            Source::Own(secret_name) => {
+            CaSource::Generated(secret_name) => {
                 let secret_name = secret_name.clone();
-                self.own_step(&secret_name).await
+                self.generated_ca_step(&secret_name).await
             }
-            Source::Files(folder, memory) => {
+            CaSource::Files(folder, memory) => {
                 let now = Clock::wall();
-                let found = authorities_in(folder, now);
-                let longest = found.as_ref().ok().and_then(|authorities| given::longest(authorities));
+                let found = read_ca_certificates(folder, now);
+                let longest = found.as_ref().ok().and_then(|authorities| external::longest_validity(authorities));
                 self.metrics.certificate_validity(Role::Authority, longest);
                 let authorities = found?;
-                let mut wanted = |live: &[LiveCaBundle]| Some(memory.as_mut()?.wanted(&authorities, live, now));
-                if wanted(&self.trust.live()).is_some_and(|wanted| wanted.targets.is_empty()) {
+                let mut wanted = |live: &[LiveCaBundle]| Some(memory.as_mut()?.desired_bundle(&authorities, live, now));
+                if wanted(&self.trust.live_bundles()).is_some_and(|wanted| wanted.targets.is_empty()) {
                     return Ok(false);
                 }
                 let live = read_configurations(&self.client, &self.configurations).await?;
-                let memory = memory.get_or_insert_with(|| ExternalCa::begin(&authorities, &live.bundles, now));
-                let wanted = memory.wanted(&authorities, &live.bundles, now);
+                let memory = memory.get_or_insert_with(|| ExternalCa::new(&authorities, &live.bundles, now));
+                let wanted = memory.desired_bundle(&authorities, &live.bundles, now);
                 if wanted.targets.is_empty() {
                     return Ok(false);
                 }
@@ -225,7 +225,7 @@ impl Controller {
     }
 
     /// Executes one step for a CA that Belay generates.
-    async fn own_step(&self, secret_name: &str) -> Result<bool, StepError> {
+    async fn generated_ca_step(&self, secret_name: &str) -> Result<bool, StepError> {
         let seen = match self.trust.secret() {
             Some(Err(damaged)) => return Err(StepError::Damaged(damaged)),
             Some(Ok(secret)) => Some(secret),
@@ -233,7 +233,7 @@ impl Controller {
         };
         let validity = seen.as_ref().map(|secret| secret.active().certificate().validity);
         self.metrics.certificate_validity(Role::Authority, validity);
-        let step = plan(seen.as_ref(), &self.trust.live(), Clock::wall());
+        let step = plan(seen.as_ref(), &self.trust.live_bundles(), Clock::wall());
         self.metrics.rotation_step(Some(next_step_name(&step)));
         if matches!(step, Step::Wait { .. }) {
             return Ok(false);
@@ -302,7 +302,7 @@ impl Controller {
     }
 
     /// Patches the `caBundle` of `targets`, with the resource versions in `live` as preconditions.
-    async fn patch(&self, live: &Live, ca_bundle: &[u8], targets: &[Entry]) -> Result<(), StepError> {
+    async fn patch(&self, live: &LiveConfigurations, ca_bundle: &[u8], targets: &[Entry]) -> Result<(), StepError> {
         let bundle = ByteString(ca_bundle.to_vec());
         for kind in [ConfigKind::Validating, ConfigKind::Mutating] {
             let entries: Vec<_> = targets
@@ -343,8 +343,8 @@ impl Controller {
 }
 
 /// Reads the CA certificates from the directory.
-fn authorities_in(folder: &Path, now: Timestamp) -> Result<Vec<Certificate>, StepError> {
-    Ok(given::authorities(&mounted::authorities(folder)?, now)?)
+fn read_ca_certificates(folder: &Path, now: Timestamp) -> Result<Vec<Certificate>, StepError> {
+    Ok(external::parse_cas(&mounted::read_ca_bundle(folder)?, now)?)
 }
 
 fn log_step(step: &'static str) {
@@ -361,7 +361,7 @@ fn next_step_name(step: &Step) -> &'static str {
     }
 }
 
-async fn read_configurations(client: &Client, names: &WebhookConfigurations) -> Result<Live, StepError> {
+async fn read_configurations(client: &Client, names: &WebhookConfigurations) -> Result<LiveConfigurations, StepError> {
     let object = format!("ValidatingWebhookConfiguration {}", names.validating);
     let configurations: Api<ValidatingWebhookConfiguration> = Api::all(client.clone());
     let validating = with_timeout(object, configurations.get_opt(&names.validating)).await?;
@@ -370,7 +370,7 @@ async fn read_configurations(client: &Client, names: &WebhookConfigurations) -> 
     let mutating = with_timeout(object, configurations.get_opt(&names.mutating)).await?;
     let bundles =
         validating.iter().flat_map(validating_bundles).chain(mutating.iter().flat_map(mutating_bundles)).collect();
-    Ok(Live { validating, mutating, bundles })
+    Ok(LiveConfigurations { validating, mutating, bundles })
 }
 
 #[cfg(test)]

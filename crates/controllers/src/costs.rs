@@ -26,12 +26,12 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use denials::Denials;
-use events::groups;
+use events::count_nodes_by_group;
 
-use super::queue::{self, Failures, RETRY, Reconciler, Written};
+use super::queue::{self, Failures, PendingWrites, RETRY, Reconciler};
 use super::{OwnPod, Shared};
 use belay_cluster::apply::ApplyError;
-use belay_cluster::cache::costs::Costs;
+use belay_cluster::cache::costs::DeletionCostCache;
 use belay_cluster::cache::index::PodKey;
 use belay_cluster::clock::Clock;
 use belay_cluster::rate::TokenBucket;
@@ -40,16 +40,16 @@ use belay_cluster::watch::{Health, synced};
 /// Minimum interval between rankings. It batches related changes, such as the bindings of one scale-up.
 ///
 /// It applies to every wakeup, because each write wakes the loop twice: on its response and on its watch event.
-const GATHER: Duration = Duration::from_millis(250);
+const DEBOUNCE: Duration = Duration::from_millis(250);
 
 /// Interval at which watches that have not synced yet are checked for errors.
-const ASK_AGAIN: Duration = Duration::from_secs(10);
+const WATCH_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The controller for pod deletion costs.
 pub struct Controller {
     pub shared: Shared,
     /// The cache that nodes are ranked from.
-    pub costs: Costs,
+    pub costs: DeletionCostCache,
     /// Health of the watches that fill `costs`.
     pub health: Vec<Health>,
     /// The target of Events that concern no other object.
@@ -57,8 +57,8 @@ pub struct Controller {
     /// The rate limit for pod patches.
     pub rate: TokenBucket,
     /// Writes that the cache does not reflect yet.
-    pub written: Written<PodKey>,
-    pub remembered: ControllerState,
+    pub pending_writes: PendingWrites<PodKey>,
+    pub state: ControllerState,
 }
 
 /// State kept between reconciles.
@@ -66,15 +66,15 @@ pub struct Controller {
 pub struct ControllerState {
     leading: AtomicBool,
     /// Whether this replica has become the leader and has not ranked the nodes since.
-    taken_over: AtomicBool,
-    looks: Mutex<RankingSchedule>,
+    is_new_leader: AtomicBool,
+    schedule: Mutex<RankingSchedule>,
     denials: Denials,
     failures: Failures<PodKey>,
     /// Whether the next ranking enqueues all pods, not only those that changed.
-    everything: AtomicBool,
+    full_resync: AtomicBool,
     /// Observed removals of the annotation, by pod, with the pod's UID.
     removals: Mutex<HashMap<PodKey, (Arc<str>, Removals)>>,
-    told: Mutex<LastReported>,
+    last_reported: Mutex<LastReported>,
 }
 
 /// The times of the last and the next ranking.
@@ -90,7 +90,7 @@ impl RankingSchedule {
     fn is_debouncing(&self, now: Instant) -> bool {
         match (self.due, self.last) {
             (Some(due), _) => now < due,
-            (None, Some(last)) => now < last + GATHER,
+            (None, Some(last)) => now < last + DEBOUNCE,
             (None, None) => false,
         }
     }
@@ -101,15 +101,21 @@ impl RankingSchedule {
 struct LastReported {
     order: Vec<Box<str>>,
     at: Option<Timestamp>,
-    trouble: Option<String>,
+    error: Option<String>,
 }
 
 impl Controller {
     /// Creates a controller for `costs`. `health` covers the watches that fill that cache.
-    pub fn new(shared: Shared, costs: Costs, health: Vec<Health>, own_pod: OwnPod, writes_per_second: u32) -> Self {
+    pub fn new(
+        shared: Shared,
+        costs: DeletionCostCache,
+        health: Vec<Health>,
+        own_pod: OwnPod,
+        writes_per_second: u32,
+    ) -> Self {
         let rate = TokenBucket::new(writes_per_second);
-        let (written, remembered) = (Written::default(), ControllerState::default());
-        Self { shared, costs, health, own_pod, rate, written, remembered }
+        let (written, remembered) = (PendingWrites::default(), ControllerState::default());
+        Self { shared, costs, health, own_pod, rate, pending_writes: written, state: remembered }
     }
 
     /// Runs until `stop` is cancelled, then finishes the reconciles in progress.
@@ -123,7 +129,7 @@ impl Controller {
                     }
                     break;
                 }
-                () = tokio::time::sleep(ASK_AGAIN) => {
+                () = tokio::time::sleep(WATCH_CHECK_INTERVAL) => {
                     self.has_failing_watch();
                 }
             }
@@ -141,13 +147,15 @@ impl Controller {
             return has_failing_watch;
         }
         let trouble = match unseen {
-            Some((what, trouble)) => Some(format!(
-                "Stopped ranking nodes and updating pod deletion costs: cannot watch {what}: {trouble}"
-            )),
-            None => self.remembered.denials.trouble().map(|trouble| format!("Cannot update pod deletion costs: {trouble}")),
+            Some((what, trouble)) => {
+                Some(format!("Stopped ranking nodes and updating pod deletion costs: cannot watch {what}: {trouble}"))
+            }
+            None => {
+                self.state.denials.error_message().map(|trouble| format!("Cannot update pod deletion costs: {trouble}"))
+            }
         };
-        let mut told = self.remembered.told.lock();
-        if told.trouble != trouble {
+        let mut told = self.state.last_reported.lock();
+        if told.error != trouble {
             if let Some(trouble) = &trouble {
                 tracing::warn!(error = %trouble, "cannot update pod deletion costs; until the error is fixed, scale-downs may not empty nodes in order");
                 self.shared.applier.publish_distinct_event(&self.own_pod.event(
@@ -159,7 +167,7 @@ impl Controller {
             } else {
                 tracing::info!("resumed updating pod deletion costs");
             }
-            told.trouble = trouble;
+            told.error = trouble;
         }
         has_failing_watch
     }
@@ -171,22 +179,22 @@ impl Controller {
 
     /// Ranks the nodes if anything changed. Returns the pods to reconcile.
     fn rank(&self, now: Timestamp) -> BTreeSet<PodKey> {
-        let everything = self.remembered.everything.swap(false, Ordering::Relaxed);
+        let everything = self.state.full_resync.swap(false, Ordering::Relaxed);
         let (look, took) = self.costs.reconcile(now);
-        let ReconcileOutcome { ranked, mut pods, stand_downs, steered } = look;
+        let ReconcileOutcome { ranked, mut pods, pause_changes: stand_downs, steered } = look;
         let seconds = took.as_secs_f64();
         let stood_down = self.costs.read(|cluster| {
             if everything {
                 pods = cluster.pending_writes();
             }
             // Drop the state of deleted pods.
-            let mut removals = self.remembered.removals.lock();
+            let mut removals = self.state.removals.lock();
             removals.retain(|key, _| cluster.known_set_of(&key.namespace, &key.name).is_some());
-            cluster.stood_down()
+            cluster.paused_counts()
         });
-        if self.remembered.leading.load(Ordering::Relaxed) {
+        if self.state.leading.load(Ordering::Relaxed) {
             let metrics = &self.shared.metrics;
-            let taken_over = self.remembered.taken_over.swap(false, Ordering::Relaxed);
+            let taken_over = self.state.is_new_leader.swap(false, Ordering::Relaxed);
             match ranked {
                 Some(ranked) if taken_over => metrics.cost_ranking(seconds, 0, ranked.renumbered),
                 Some(ranked) => metrics.cost_ranking(seconds, ranked.changed_nodes, ranked.renumbered),
@@ -194,26 +202,26 @@ impl Controller {
             }
             // The pods have the previous leader's values, regardless of what this replica ranked as a follower.
             if taken_over {
-                metrics.cost_changed_nodes(self.nodes_of(&pods));
+                metrics.cost_changed_nodes(self.count_nodes(&pods));
             }
             // A new leader must export the node counts even if its ranking has not changed.
             if ranked.is_some() || everything {
-                self.costs.read(|cluster| metrics.cost_nodes(&groups(cluster)));
+                self.costs.read(|cluster| metrics.cost_nodes(&count_nodes_by_group(cluster)));
             }
-            metrics.cost_stood_down(stood_down.0, stood_down.1);
+            metrics.set_costs_paused(stood_down.0, stood_down.1);
             self.report_order(now);
             for steered in &steered {
-                self.report_steered(steered);
+                self.report_negative_cost(steered);
             }
             for stand_down in &stand_downs {
-                self.report_stand_down(stand_down);
+                self.report_pause(stand_down);
             }
         }
         pods.into_iter().map(|(namespace, name)| PodKey::new(&namespace, &name)).collect()
     }
 
     /// Counts the distinct nodes that these pods run on.
-    fn nodes_of(&self, pods: &BTreeSet<PodName>) -> usize {
+    fn count_nodes(&self, pods: &BTreeSet<PodName>) -> usize {
         self.costs.read(|cluster| {
             let known = pods.iter().filter_map(|(namespace, name)| cluster.pending_write(namespace, name));
             known.filter_map(|(known, _)| known.pod.node.as_deref()).collect::<BTreeSet<_>>().len()
@@ -222,12 +230,12 @@ impl Controller {
 
     async fn reconcile_pod(&self, key: &PodKey) -> Option<Timestamp> {
         if !self.has_pending_write(key) {
-            self.written.forget(key);
-            self.remembered.failures.forget(key);
+            self.pending_writes.forget(key);
+            self.state.failures.forget(key);
             return None;
         }
-        if let Some(pause) = self.remembered.denials.pause() {
-            return later(pause);
+        if let Some(pause) = self.state.denials.pause() {
+            return time_after(pause);
         }
         self.rate.take().await;
         if self.has_failing_watch() {
@@ -241,7 +249,7 @@ impl Controller {
         let plan = self.costs.read(|cluster| {
             let (known, desired) = cluster.pending_write(&key.namespace, &key.name)?;
             let version = (known.pod.uid.to_string(), known.resource_version.to_string());
-            if self.written.is_cache_stale(key, std::iter::once(version)) {
+            if self.pending_writes.is_cache_stale(key, std::iter::once(version)) {
                 return Some(Err(RETRY));
             }
             if removals.0 != known.pod.uid {
@@ -254,14 +262,14 @@ impl Controller {
             Err(pause) => return now.saturating_add(pause).ok(),
         };
         let (superseded, result) = self.shared.applier.perform(&write.sequence).await;
-        self.written.add(key, superseded);
+        self.pending_writes.add(key, superseded);
         let metrics = &self.shared.metrics;
         metrics.cost_write(result.as_ref().err().map_or("Ok", ApplyError::label));
         match result {
             Ok(()) => {
-                self.remembered.denials.granted();
-                self.remembered.failures.forget(key);
-                let mut all = self.remembered.removals.lock();
+                self.state.denials.record_success();
+                self.state.failures.forget(key);
+                let mut all = self.state.removals.lock();
                 if removals.1.is_empty() {
                     all.remove(key);
                 } else {
@@ -275,11 +283,11 @@ impl Controller {
                 }
                 None
             }
-            Err(error) => match self.remembered.denials.of(&error) {
-                Some(pause) => later(pause),
+            Err(error) => match self.state.denials.record_error(&error) {
+                Some(pause) => time_after(pause),
                 None => {
-                    let before = self.remembered.failures.add(key);
-                    Some(queue::pod_failed(key, "deletion cost", &error, before, now))
+                    let before = self.state.failures.add(key);
+                    Some(queue::handle_pod_write_error(key, "deletion cost", &error, before, now))
                 }
             },
         }
@@ -290,12 +298,12 @@ impl Controller {
     }
 
     fn removals_of(&self, key: &PodKey) -> (Arc<str>, Removals) {
-        self.remembered.removals.lock().get(key).cloned().unwrap_or_default()
+        self.state.removals.lock().get(key).cloned().unwrap_or_default()
     }
 }
 
 /// Returns the wall-clock time after `pause`.
-fn later(pause: Duration) -> Option<Timestamp> {
+fn time_after(pause: Duration) -> Option<Timestamp> {
     Clock::wall().saturating_add(SignedDuration::try_from(pause).ok()?).ok()
 }
 
@@ -303,7 +311,7 @@ impl Reconciler for Controller {
     type Key = PodKey;
 
     async fn changed(&self) {
-        let due = self.remembered.looks.lock().due;
+        let due = self.state.schedule.lock().due;
         let due = match due {
             Some(due) => due,
             None => {
@@ -315,7 +323,7 @@ impl Reconciler for Controller {
                     () = tokio::time::sleep(pause) => {}
                 }
                 // Store the time, because any other wakeup of the loop cancels this future.
-                *self.remembered.looks.lock().due.get_or_insert_with(|| Instant::now() + GATHER)
+                *self.state.schedule.lock().due.get_or_insert_with(|| Instant::now() + DEBOUNCE)
             }
         };
         tokio::time::sleep_until(due).await;
@@ -323,8 +331,8 @@ impl Reconciler for Controller {
 
     fn take(&self) -> BTreeSet<PodKey> {
         let now = Instant::now();
-        let mut looks = self.remembered.looks.lock();
-        if looks.is_debouncing(now) && !self.remembered.everything.load(Ordering::Relaxed) {
+        let mut looks = self.state.schedule.lock();
+        if looks.is_debouncing(now) && !self.state.full_resync.load(Ordering::Relaxed) {
             return BTreeSet::new();
         }
         *looks = RankingSchedule { last: Some(now), due: None };
@@ -333,7 +341,7 @@ impl Reconciler for Controller {
     }
 
     fn enqueue_all(&self) {
-        self.remembered.everything.store(true, Ordering::Relaxed);
+        self.state.full_resync.store(true, Ordering::Relaxed);
     }
 
     async fn reconcile(&self, key: &PodKey) -> Option<Timestamp> {
@@ -350,19 +358,19 @@ impl Reconciler for Controller {
     }
 
     fn observe(&self, leading: bool) {
-        let led = self.remembered.leading.swap(leading, Ordering::Relaxed);
+        let led = self.state.leading.swap(leading, Ordering::Relaxed);
         if leading && !led {
-            self.remembered.taken_over.store(true, Ordering::Relaxed);
+            self.state.is_new_leader.store(true, Ordering::Relaxed);
             // The previous leader already reported this order.
             let order = self.costs.read(|cluster| cluster.ranking().order().map(Into::into).collect());
-            self.remembered.told.lock().order = order;
+            self.state.last_reported.lock().order = order;
         }
         if !leading {
-            self.remembered.denials.clear();
-            self.remembered.failures.clear();
-            self.remembered.removals.lock().clear();
-            *self.remembered.told.lock() = LastReported::default();
-            self.shared.metrics.no_costs();
+            self.state.denials.clear();
+            self.state.failures.clear();
+            self.state.removals.lock().clear();
+            *self.state.last_reported.lock() = LastReported::default();
+            self.shared.metrics.clear_costs();
         }
     }
 }

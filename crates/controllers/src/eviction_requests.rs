@@ -22,9 +22,9 @@ use jiff::Timestamp;
 use tokio_util::sync::CancellationToken;
 
 use super::Shared;
-use super::queue::{self, RETRY, Reconciler, Written};
+use super::queue::{self, PendingWrites, RETRY, Reconciler};
 use belay_cluster::apply::ApplyError;
-use belay_cluster::cache::index::{PodKey, Requested};
+use belay_cluster::cache::index::{PodEvictions, PodKey};
 use belay_cluster::clock::Clock;
 use belay_cluster::live::busy_rule::BusyRuleCheck;
 use belay_cluster::live::pods::LiveReader;
@@ -40,19 +40,19 @@ pub struct Controller {
     /// Confirms an idle pod's state with live reads.
     pub live: LiveReader,
     /// Writes that the cache does not reflect yet.
-    pub written: Written<PodKey>,
+    pub pending_writes: PendingWrites<PodKey>,
 }
 
 /// The cached Evictions and holds for one pod name.
-struct Known {
+struct EvictionState {
     evictions: Vec<EvictionView>,
     holds: Vec<HoldView>,
     /// Names of the holds whose handovers have started.
     begun: BTreeSet<String>,
 }
 
-impl Known {
-    fn of(requested: &Requested<'_>) -> Self {
+impl EvictionState {
+    fn from_cache(requested: &PodEvictions<'_>) -> Self {
         let begun = requested.holds.iter().filter(|hold| has_begun(hold, requested.workload));
         Self {
             evictions: requested.evictions.iter().map(|&one| one.clone()).collect(),
@@ -85,14 +85,14 @@ impl Controller {
             // An Eviction that is not cached may still exist, so keep its hold. The next list enqueues the pod.
             return None;
         }
-        let known = self.shared.index.requested(key, Known::of);
-        if self.written.is_cache_stale(key, known.versions()) {
+        let known = self.shared.index.with_evictions(key, EvictionState::from_cache);
+        if self.pending_writes.is_cache_stale(key, known.versions()) {
             return now.saturating_add(RETRY).ok();
         }
         let holds: Vec<_> = known.holds.iter().collect();
         let evictions: Vec<_> = known.evictions.iter().collect();
         if evictions.is_empty() && holds.is_empty() {
-            self.written.forget(key);
+            self.pending_writes.forget(key);
             return None;
         }
         let begun = |hold: &HoldView| known.begun.contains(&hold.name);
@@ -100,11 +100,11 @@ impl Controller {
         for eviction in evictions {
             let of_pod = |hold: &&HoldView| hold.spec.victim_uid == eviction.pod_uid;
             let begun = holds.iter().copied().filter(of_pod).any(begun);
-            let input = Input { eviction, holds: &holds, begun, asked: None, now };
+            let input = Input { eviction, holds: &holds, begun, decision: None, now };
             let mut plan: Plan = respond(&input);
             if plan.needs_answer {
                 let asked = self.answer_eviction(eviction, now).await;
-                plan = respond(&Input { asked: Some(&asked), ..input });
+                plan = respond(&Input { decision: Some(&asked), ..input });
             }
             plans.push(plan);
         }
@@ -112,12 +112,12 @@ impl Controller {
         for plan in &plans {
             for sequence in &plan.sequences {
                 let Err(error) = self.perform(key, sequence, &known.evictions).await else { continue };
-                let again = queue::again(&error, now);
+                let again = queue::retry_at(&error, now);
                 failed = Some(failed.map_or(again, |earlier: Timestamp| earlier.min(again)));
                 let is_hold = sequence.iter().any(|action| matches!(action, Action::CreateHold { .. }));
-                if is_hold && !error.is_benign() && !plan.otherwise.is_empty() {
+                if is_hold && !error.is_benign() && !plan.fallback.is_empty() {
                     // If this also fails, both sequences are retried.
-                    let _ = self.perform(key, &plan.otherwise, &known.evictions).await;
+                    let _ = self.perform(key, &plan.fallback, &known.evictions).await;
                 }
             }
         }
@@ -127,7 +127,7 @@ impl Controller {
 
     async fn perform(&self, key: &PodKey, sequence: &[Action], evictions: &[EvictionView]) -> Result<(), ApplyError> {
         let (superseded, result) = self.shared.applier.perform(sequence).await;
-        self.written.add(key, superseded);
+        self.pending_writes.add(key, superseded);
         match &result {
             Ok(()) => self.log_decision(key, sequence, evictions),
             Err(error) if error.is_benign() => tracing::debug!(pod = %key, %error, "write skipped; requeueing"),
@@ -150,9 +150,10 @@ impl Controller {
         };
         let (index, rules) = (&self.shared.index, &settings.rules);
         let query = BusyRuleCheck { index, health: &self.rule_health, live: Some(&self.live), rules, now };
-        let by_rule = query.ask(&request, |facts| busy_eviction::decide(&request, rules, facts, None, moment)).await;
+        let by_rule =
+            query.evaluate(&request, |facts| busy_eviction::decide(&request, rules, facts, None, moment)).await;
         let by_policy = || {
-            index.victim(request.namespace, request.name, &settings.default_policy, true, |facts| {
+            index.with_eviction_facts(request.namespace, request.name, &settings.default_policy, true, |facts| {
                 hold::decide(&request, rules, facts, None, moment)
             })
         };

@@ -8,7 +8,7 @@ mod simulate;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use belay_decide::consolidation::{self, Action, Input, Next, ObservedState, Replacement, Step, Turns};
+use belay_decide::consolidation::{self, Action, Input, Next, ObservedState, PoolRotation, Replacement, Step};
 use belay_simulate::objects::Kind;
 use belay_simulate::plan::PlanOptions;
 use kube::Api;
@@ -22,7 +22,7 @@ use super::plan::Planner;
 use belay_api::ConsolidationPlan;
 use belay_api::config::{Consolidation, ConsolidationMode};
 use belay_api::consolidation_plan::{NAME, OBJECT};
-use belay_api::execution::Refused;
+use belay_api::execution::RefusedNodePool;
 use belay_cluster::apply::plans::ensure;
 use belay_cluster::apply::{ApplyError, belay_patch_params, commands};
 use belay_cluster::clock::Clock;
@@ -31,24 +31,24 @@ use belay_cluster::clock::Clock;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Delay after a write, so that the watch can deliver the change.
-const ECHO: Duration = Duration::from_millis(250);
+const WATCH_DELAY: Duration = Duration::from_millis(250);
 
 /// Retry delay after a failed read or write.
 const RETRY: Duration = Duration::from_secs(5);
 
 /// Retry delay after a write that `Advise` mode lacks permission for. The cleanup Job or a user must do that write.
-const WITHOUT_RIGHTS: Duration = Duration::from_mins(5);
+const FORBIDDEN_RETRY: Duration = Duration::from_mins(5);
 
 /// Search interval while the cluster changes but no node can be removed. It matches Karpenter's interval
 /// (`pkg/controllers/disruption/controller.go`).
-const IDLE: Duration = Duration::from_secs(10);
+const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The idle interval grows to this multiple of the search duration, which limits the share of time spent searching.
-const SHARE: u32 = 10;
+const SEARCH_PAUSE_FACTOR: u32 = 10;
 
 /// Search interval while the cluster is unchanged. Disruption budget schedules, `consolidateAfter`, backoffs and busy
 /// states can change with time alone.
-const UNCHANGED: Duration = Duration::from_mins(1);
+const RESYNC_INTERVAL: Duration = Duration::from_mins(1);
 
 /// The controller that executes consolidation commands.
 pub struct Controller {
@@ -58,7 +58,7 @@ pub struct Controller {
     options: PlanOptions,
     executes: bool,
     deadline: Duration,
-    turns: Turns,
+    turns: PoolRotation,
     /// The API server's error, if it permanently rejected the last write.
     refusal: Option<String>,
 }
@@ -67,15 +67,15 @@ pub struct Controller {
 enum Requeue {
     After(Duration),
     /// At the first change after this delay.
-    AtAChange(Duration),
+    OnChange(Duration),
     /// When this replica becomes the leader again.
-    AtTheNextLead,
+    OnLeadershipChange,
 }
 
 impl Controller {
     pub fn new(shared: Shared, planner: Planner, config: &Consolidation, busy_pods: BusyPods) -> Self {
         let (options, executes) = (config.options(), config.mode == ConsolidationMode::Execute);
-        let (deadline, turns) = (config.deadline, Turns::default());
+        let (deadline, turns) = (config.deadline, PoolRotation::default());
         Self { shared, planner, busy_pods, options, executes, deadline, turns, refusal: None }
     }
 
@@ -89,11 +89,11 @@ impl Controller {
                 let pause = async {
                     match again {
                         Requeue::After(pause) => tokio::time::sleep(pause).await,
-                        Requeue::AtAChange(pause) => {
+                        Requeue::OnChange(pause) => {
                             tokio::time::sleep(pause).await;
-                            drop(tokio::time::timeout(UNCHANGED, changes.changed()).await);
+                            drop(tokio::time::timeout(RESYNC_INTERVAL, changes.changed()).await);
                         }
-                        Requeue::AtTheNextLead => std::future::pending().await,
+                        Requeue::OnLeadershipChange => std::future::pending().await,
                     }
                 };
                 tokio::select! {
@@ -109,10 +109,10 @@ impl Controller {
         if !self.shared.leadership.is_leader() || !self.planner.is_synced() {
             return Requeue::After(POLL_INTERVAL);
         }
-        self.act().await.unwrap_or_else(|error| {
+        self.try_reconcile().await.unwrap_or_else(|error| {
             if error.is_benign() {
                 tracing::debug!(%error, "write skipped; requeueing");
-                return Requeue::After(ECHO);
+                return Requeue::After(WATCH_DELAY);
             }
             if !self.executes && matches!(error, ApplyError::Forbidden { .. }) {
                 tracing::warn!(
@@ -120,14 +120,14 @@ impl Controller {
                     "missing permission to remove the taints and labels of an unfinished consolidation, because \
                      consolidation.mode is no longer Execute; run `belay cleanup` with your own credentials"
                 );
-                return Requeue::After(WITHOUT_RIGHTS);
+                return Requeue::After(FORBIDDEN_RETRY);
             }
             tracing::warn!(%error, "consolidation step failed; retrying");
             Requeue::After(RETRY)
         })
     }
 
-    async fn act(&mut self) -> Result<Requeue, ApplyError> {
+    async fn try_reconcile(&mut self) -> Result<Requeue, ApplyError> {
         let plan = ensure(&self.shared.client, &self.shared.applier).await?;
         let seen = observe::observe(&self.shared.client, &self.planner, &plan).await?;
         // If the cache was lost in the meantime, it returned no objects. That does not mean that they were deleted.
@@ -135,21 +135,21 @@ impl Controller {
             return Ok(Requeue::After(POLL_INTERVAL));
         }
         let refusal = self.refusal.as_deref();
-        let input = Input { seen: &seen, executes: self.executes, refusal, verdict: None, now: Clock::wall() };
+        let input = Input { observed: &seen, executes: self.executes, refusal, verdict: None, now: Clock::wall() };
         let mut next = consolidation::next(&input);
         if let Next::Validate(question) = &next {
             let verdict = self.validate(question).await?;
             next = consolidation::next(&Input { verdict: verdict.as_ref(), now: Clock::wall(), ..input });
         }
         match next {
-            Next::Idle => self.begin().await,
+            Next::Idle => self.start_next_command().await,
             Next::Wait | Next::Validate(_) => Ok(Requeue::After(POLL_INTERVAL)),
             Next::Write(actions) => self.write(&seen, &actions).await,
         }
     }
 
     /// Starts the next command, if there is one.
-    async fn begin(&mut self) -> Result<Requeue, ApplyError> {
+    async fn start_next_command(&mut self) -> Result<Requeue, ApplyError> {
         let begun = Instant::now();
         self.back_off_undone_pools();
         let chosen = if self.executes { self.choose().await } else { Some((Vec::new(), None)) };
@@ -157,12 +157,12 @@ impl Controller {
         // Read it again, because a new plan may have been published during the search.
         let mut plan = ensure(&self.shared.client, &self.shared.applier).await?;
         if plan.status.refused != refused {
-            plan = self.publish(&refused).await?;
+            plan = self.publish_refused_pools(&refused).await?;
         }
-        let seen = belay_cluster::live::commands::recorded(Some(&plan));
+        let seen = belay_cluster::live::commands::recorded_state(Some(&plan));
         let Some(command) = command else {
-            let pause = IDLE.max(begun.elapsed() * SHARE).min(UNCHANGED);
-            return Ok(if self.executes { Requeue::AtAChange(pause) } else { Requeue::AtTheNextLead });
+            let pause = IDLE_INTERVAL.max(begun.elapsed() * SEARCH_PAUSE_FACTOR).min(RESYNC_INTERVAL);
+            return Ok(if self.executes { Requeue::OnChange(pause) } else { Requeue::OnLeadershipChange });
         };
         let (Some(object), None, Some(sources)) =
             (&seen.plan, &seen.execution, observe::sources(&self.planner, &command.nodes).await)
@@ -193,13 +193,13 @@ impl Controller {
         }
     }
 
-    async fn publish(&self, refused: &[Refused]) -> Result<ConsolidationPlan, ApplyError> {
+    async fn publish_refused_pools(&self, refused: &[RefusedNodePool]) -> Result<ConsolidationPlan, ApplyError> {
         let plans: Api<ConsolidationPlan> = Api::all(self.shared.client.clone());
         let patch = Patch::Merge(json!({ "status": { "refused": (!refused.is_empty()).then_some(refused) } }));
         let params = belay_patch_params();
         let written = plans.patch_status(NAME, &params, &patch);
         let plan = self.shared.applier.write("ConsolidationPlanStatus", OBJECT.to_owned(), written).await?;
-        for Refused { node_pool, message } in refused {
+        for RefusedNodePool { node_pool, message } in refused {
             tracing::warn!(node_pool, why = message, "skipping a NodePool listed in consolidation.executeNodePools");
         }
         Ok(plan)
@@ -207,16 +207,16 @@ impl Controller {
 
     async fn write(&mut self, seen: &ObservedState, actions: &[Action]) -> Result<Requeue, ApplyError> {
         let (has_changed, shared) = (&AtomicBool::new(false), &self.shared);
-        let result = commands::in_order(actions, |action| async move {
+        let result = commands::perform_in_order(actions, |action| async move {
             match action {
                 Action::Event(event) if has_changed.load(Ordering::Relaxed) => {
                     tracing::info!(reason = event.reason, note = event.note, "consolidation event");
                     shared.applier.publish_distinct_event(event);
                 }
                 Action::Event(_) => {}
-                _ if shared.applier.command(action).await? => {
+                _ if shared.applier.perform_command_action(action).await? => {
                     has_changed.store(true, Ordering::Relaxed);
-                    count(shared, action);
+                    record_metrics(shared, action);
                 }
                 _ => {}
             }
@@ -234,15 +234,15 @@ impl Controller {
         if let Some(ended) = &seen.execution
             && actions.iter().any(|action| matches!(action, Action::Record { execution: None, .. }))
         {
-            let unplanned = observe::unplanned(&self.planner, ended).await;
-            self.turns.ended(ended, &unplanned, Clock::wall());
+            let unplanned = observe::unplanned_node_claims(&self.planner, ended).await;
+            self.turns.record_finished(ended, &unplanned, Clock::wall());
             self.planner.request_replan();
         }
-        Ok(Requeue::After(if has_changed.load(Ordering::Relaxed) { ECHO } else { POLL_INTERVAL }))
+        Ok(Requeue::After(if has_changed.load(Ordering::Relaxed) { WATCH_DELAY } else { POLL_INTERVAL }))
     }
 }
 
-fn count(shared: &Shared, action: &Action) {
+fn record_metrics(shared: &Shared, action: &Action) {
     match action {
         Action::DeleteSource { .. } => shared.metrics.node_deleted(),
         Action::Record { execution: Some(execution), .. } if execution.step == Step::Withdrawing => {

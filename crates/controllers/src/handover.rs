@@ -30,39 +30,39 @@ use kube::Api;
 use kube::api::ListParams;
 use tokio_util::sync::CancellationToken;
 
-use self::copies::Copies;
+use self::copies::SurgeCopies;
 use self::refusals::Refusals;
 use super::Shared;
-use super::queue::{self, RETRY, Reconciler, Written};
+use super::queue::{self, PendingWrites, RETRY, Reconciler};
 use belay_cluster::apply::{ApplyError, with_timeout};
 use belay_cluster::cache::index::WorkloadKey;
 use belay_cluster::clock::Clock;
 use belay_cluster::project;
-use belay_cluster::project::cost::LeftOut;
+use belay_cluster::project::cost::CostExclusions;
 use belay_cluster::watch::subset::PodSubset;
 
 /// The controller for handovers.
 pub struct Controller {
     shared: Shared,
     /// Writes that the cache does not reflect yet.
-    written: Written<WorkloadKey>,
+    pending_writes: PendingWrites<WorkloadKey>,
     /// Pods whose deletion cost is written by another part of Belay.
-    left_out: LeftOut,
+    left_out: CostExclusions,
     /// Workloads whose restart or surge the API server rejects.
     refusals: Refusals,
     /// Autoscaler surge records that were copied to workloads.
-    copies: Copies,
+    copies: SurgeCopies,
 }
 
 /// The query that lists a workload's pods.
-struct PodsOf {
+struct PodQuery {
     /// The Deployment's selector, in `labelSelector` syntax.
     selector: String,
     /// UIDs of its ReplicaSets.
     sets: BTreeSet<Arc<str>>,
 }
 
-impl PodsOf {
+impl PodQuery {
     fn new(workload: &Workload<'_>) -> Self {
         Self {
             selector: workload.deployment.query.clone(),
@@ -72,17 +72,23 @@ impl PodsOf {
 }
 
 /// The decision for one workload.
-struct Decided {
+struct Decision {
     plan: Plan,
     /// The pods to read from the API server, if the decision needs them.
-    pods: Option<PodsOf>,
+    pods: Option<PodQuery>,
     /// UID and resource version of the objects that set the replica count: the Deployment and its autoscaler.
-    numbers: Vec<(String, String)>,
+    scaler_versions: Vec<(String, String)>,
 }
 
 impl Controller {
-    pub fn new(shared: Shared, left_out: LeftOut) -> Self {
-        Self { shared, written: Written::default(), left_out, refusals: Refusals::default(), copies: Copies::default() }
+    pub fn new(shared: Shared, left_out: CostExclusions) -> Self {
+        Self {
+            shared,
+            pending_writes: PendingWrites::default(),
+            left_out,
+            refusals: Refusals::default(),
+            copies: SurgeCopies::default(),
+        }
     }
 
     /// Runs until `stop` is cancelled, then finishes the reconciles in progress.
@@ -99,7 +105,7 @@ impl Controller {
         }
         let Some(first) = self.decide(key, None, now) else {
             // The workload has no handover in progress.
-            self.written.forget(key);
+            self.pending_writes.forget(key);
             self.refusals.forget(key);
             self.copies.forget(key);
             return None;
@@ -110,12 +116,12 @@ impl Controller {
             match self.read_live_pods(key, &pods, now).await {
                 Ok(live) => match self.decide(key, Some(&live), now) {
                     // Use the pods only if the Deployment and its autoscaler did not change during the read.
-                    Some(second) if second.numbers == first.numbers => plan = second.plan,
+                    Some(second) if second.scaler_versions == first.scaler_versions => plan = second.plan,
                     _ => retry = now.saturating_add(RETRY).ok(),
                 },
                 Err(error) => {
                     tracing::warn!(workload = %key, %error, "failed to list the workload's pods for a handover; retrying");
-                    retry = Some(queue::again(&error, now));
+                    retry = Some(queue::retry_at(&error, now));
                 }
             }
         }
@@ -132,10 +138,10 @@ impl Controller {
     }
 
     /// Decides the next actions. Returns `None` if the workload has no handover in progress.
-    fn decide(&self, key: &WorkloadKey, live: Option<&[LivePod]>, now: Timestamp) -> Option<Decided> {
+    fn decide(&self, key: &WorkloadKey, live: Option<&[LivePod]>, now: Timestamp) -> Option<Decision> {
         let settings = self.shared.settings.load();
-        let leftover = self.shared.index.leftover(key);
-        self.shared.index.workload(key, &settings.default_policy, |workload, protection, holds| {
+        let leftover = self.shared.index.orphaned_autoscaler(key);
+        self.shared.index.with_workload(key, &settings.default_policy, |workload, protection, holds| {
             let deployment = workload.map(|workload| (&workload.deployment.uid, &workload.deployment.resource_version));
             let autoscaler = workload.map_or(leftover.as_ref(), |workload| workload.autoscaler);
             let autoscaler = autoscaler.map(|autoscaler| &autoscaler.object);
@@ -143,21 +149,21 @@ impl Controller {
             let owned = |(uid, version): (&String, &String)| (uid.clone(), version.clone());
             let numbers: Vec<_> = deployment.into_iter().chain(autoscaler).map(owned).collect();
             let of_holds = holds.iter().map(|(hold, _)| owned((&hold.uid, &hold.resource_version)));
-            if self.written.is_cache_stale(key, of_holds.chain(numbers.iter().cloned())) {
+            if self.pending_writes.is_cache_stale(key, of_holds.chain(numbers.iter().cloned())) {
                 let plan = Plan { wake_at: now.saturating_add(RETRY).ok(), ..Plan::default() };
-                return Decided { plan, pods: None, numbers };
+                return Decision { plan, pods: None, scaler_versions: numbers };
             }
             let acts = settings.hold_enabled && !settings.rules.excludes(&key.namespace);
             let protection = protection.filter(|_| acts);
-            let (refused, rules) = (self.refusals.of(key), &settings.handovers);
+            let (refused, rules) = (self.refusals.get(key), &settings.handovers);
             let refused = refused.as_deref();
             let mut plan = reconcile(&Input { workload, protection, holds, live, refused, rules, now });
             // `leftover` came from an earlier cache read, and the Deployment may have been created since.
             if let Some(autoscaler) = leftover.as_ref().filter(|_| workload.is_none()) {
                 plan.sequences.push(scale::leftover(autoscaler));
             }
-            let pods = workload.filter(|_| plan.needs_live_pods).map(PodsOf::new);
-            Decided { plan, pods, numbers }
+            let pods = workload.filter(|_| plan.needs_live_pods).map(PodQuery::new);
+            Decision { plan, pods, scaler_versions: numbers }
         })
     }
 
@@ -165,7 +171,7 @@ impl Controller {
     async fn read_live_pods(
         &self,
         key: &WorkloadKey,
-        pods: &PodsOf,
+        pods: &PodQuery,
         now: Timestamp,
     ) -> Result<Vec<LivePod>, ApplyError> {
         let api: Api<PodSubset> = Api::namespaced(self.shared.client.clone(), &key.namespace);
@@ -179,13 +185,13 @@ impl Controller {
     /// Executes a plan. If anything failed, returns the time to retry.
     async fn perform(&self, key: &WorkloadKey, plan: &Plan, now: Timestamp) -> Option<Timestamp> {
         let mut wake: Option<Timestamp> = None;
-        for sequence in plan.sequences.iter().filter(|sequence| !self.copies.is_given_up(key, sequence)) {
+        for sequence in plan.sequences.iter().filter(|sequence| !self.copies.exceeds_write_limit(key, sequence)) {
             let (superseded, result) = self.shared.applier.perform(sequence).await;
-            self.written.add(key, superseded);
+            self.pending_writes.add(key, superseded);
             match result {
                 Ok(()) => {
-                    self.refusals.succeeded(key, sequence);
-                    self.copies.succeeded(key, sequence);
+                    self.refusals.record_success(key, sequence);
+                    self.copies.record_success(key, sequence);
                     self.log_decision(key, sequence, now);
                 }
                 Err(error) => {
@@ -194,13 +200,13 @@ impl Controller {
                     } else {
                         tracing::warn!(workload = %key, %error, "handover step failed; retrying");
                     }
-                    let news = self.refusals.failed(key, sequence, &error);
+                    let news = self.refusals.record_failure(key, sequence, &error);
                     if let Some(why) = &news {
                         self.report_refusal(key, sequence, why);
                     }
                     // Requeue soon so that the holds' messages show the rejection.
                     let again = if news.is_some() { now.saturating_add(RETRY).ok() } else { None };
-                    wake = wake.into_iter().chain([again.unwrap_or_else(|| queue::again(&error, now))]).min();
+                    wake = wake.into_iter().chain([again.unwrap_or_else(|| queue::retry_at(&error, now))]).min();
                 }
             }
         }
@@ -210,7 +216,7 @@ impl Controller {
     fn report_refusal(&self, key: &WorkloadKey, sequence: &[Action], why: &str) {
         let default = &self.shared.settings.load().default_policy;
         let regarding =
-            self.shared.index.deployment(key, default, |selected, _, _| Reference::workload(selected.deployment));
+            self.shared.index.with_deployment(key, default, |selected, _, _| Reference::workload(selected.deployment));
         let (reason, action, what) = if sequence.iter().any(|action| matches!(action, Action::PatchTemplate { .. })) {
             ("RestartRefused", "Restart", "pod template")
         } else {
@@ -237,7 +243,7 @@ impl Controller {
                     // Let the next drain detect and report a rejection again.
                     self.refusals.forget(key);
                     let outcome = status.outcome.map_or("Released", belay_decide::view::hold::Outcome::as_str);
-                    self.shared.metrics.handover(outcome);
+                    self.shared.metrics.handover_ended(outcome);
                     tracing::info!(
                         workload = %key, hold = %hold.name, outcome, why = %status.message, "released the eviction hold"
                     );
@@ -278,7 +284,7 @@ impl Controller {
 
     fn count_holds(&self) {
         let (phases, deadline) = self.shared.index.hold_phases();
-        self.shared.metrics.holds(&phases, deadline.map(|at| at.as_second() as f64));
+        self.shared.metrics.set_holds(&phases, deadline.map(|at| at.as_second() as f64));
     }
 }
 
@@ -302,11 +308,11 @@ impl Reconciler for Controller {
     }
 
     fn observe(&self, leading: bool) {
-        self.shared.metrics.leading(leading);
+        self.shared.metrics.set_leader(leading);
         if leading {
             self.count_holds();
         } else {
-            self.shared.metrics.holds(&[], None);
+            self.shared.metrics.set_holds(&[], None);
         }
     }
 }

@@ -3,11 +3,11 @@
 pub mod busy;
 pub mod busy_pods;
 pub mod certificates;
+pub mod config_check;
 pub mod costs;
 pub mod eviction_requests;
 pub mod execute;
 pub mod handover;
-pub mod mistakes;
 pub mod plan;
 pub mod policies;
 pub mod probe;

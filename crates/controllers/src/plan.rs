@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use belay_simulate::plan::{Plan, PlanOptions, PoolSummary, by_pool, next_moment, plan};
+use belay_simulate::plan::{Plan, PlanOptions, PoolSummary, by_pool, next_change_time, plan};
 use jiff::Timestamp;
 use kube::Api;
 use kube::runtime::watcher;
@@ -20,7 +20,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use self::planner::Done;
+use self::planner::JobResult;
 pub use self::planner::Planner;
 pub use self::publish::Publisher;
 use belay_api::ConsolidationPlan;
@@ -36,10 +36,10 @@ use belay_snapshot::karpenter_metrics;
 const RETRY: Duration = Duration::from_secs(5);
 
 /// How long the cache can be out of sync before a warning is logged. A large cache needs part of this time to fill.
-const PATIENCE: Duration = Duration::from_mins(1);
+const SYNC_WARNING_DELAY: Duration = Duration::from_mins(1);
 
 /// Plan inputs other than objects, each with the message to show if it cannot be read.
-const BESIDES: [(&str, &str); 2] = [
+const EXTRA_INPUTS: [(&str, &str); 2] = [
     (
         karpenter_metrics::KIND,
         "Karpenter's instance prices are unavailable; set rbac.karpenterNamespace or consolidation.instanceTypes",
@@ -57,7 +57,7 @@ pub struct Controller {
     pub leadership: Arc<Leadership>,
     pub metrics: Arc<Metrics>,
     /// The nodes of the last published command. Empty while another replica is the leader.
-    pub winner: parking_lot::Mutex<Vec<String>>,
+    pub last_command_nodes: parking_lot::Mutex<Vec<String>>,
 }
 
 /// The result of one planning run.
@@ -73,7 +73,7 @@ struct PlanOutcome {
 }
 
 impl PlanOutcome {
-    fn is_of_the_same_cluster(&self, later: &Self) -> bool {
+    fn has_same_inputs(&self, later: &Self) -> bool {
         (self.changes, &self.busy_pods) == (later.changes, &later.busy_pods)
             && self.next_moment.is_none_or(|moment| later.plan.planned_for < moment)
     }
@@ -91,23 +91,23 @@ impl Controller {
             tokio::select! {
                 _ = leads.wait_for(|leads| !*leads) => {}
                 () = watches::run(api, config, |_| Some(()), DeletionSink(Arc::clone(&gone)), health.clone(), stop.clone()) => {}
-                () = self.lead(&gone) => {}
+                () = self.run_as_leader(&gone) => {}
             }
-            health.absent();
-            self.metrics.no_plan();
-            self.winner.lock().clear();
+            health.mark_absent();
+            self.metrics.clear_plan();
+            self.last_command_nodes.lock().clear();
         }
     }
 
-    async fn lead(&self, gone: &Notify) {
+    async fn run_as_leader(&self, gone: &Notify) {
         let (mut changes, mut options) = (self.planner.changes(), self.config.options());
         let mut standing: Option<PlanOutcome> = None;
         loop {
-            let new = self.make_when_possible(&options, &mut changes).await;
+            let new = self.compute_plan_when_synced(&options, &mut changes).await;
             let (pause, is_cut) = (sleep(self.config.interval), new.plan.next_lane.is_some());
             options.begin_with.clone_from(&new.plan.next_lane);
             let made = &*match standing.take() {
-                Some(old) if old.is_of_the_same_cluster(&new) && status::is_no_better(&old.plan, &new.plan) => {
+                Some(old) if old.has_same_inputs(&new) && status::is_no_better(&old.plan, &new.plan) => {
                     standing.insert(old)
                 }
                 _ => standing.insert(new),
@@ -120,8 +120,8 @@ impl Controller {
                 if !is_cut {
                     tokio::select! {
                         _ = changes.changed() => {}
-                        () = until(made.next_moment) => {}
-                        () = self.other_pods_are_busy(&made.busy_pods) => {}
+                        () = sleep_until_wall_time(made.next_moment) => {}
+                        () = self.wait_for_busy_pods_change(&made.busy_pods) => {}
                     }
                 }
             };
@@ -140,10 +140,10 @@ impl Controller {
 
     /// Waits until the set of busy pods differs from `known`. It polls, because a pod's state can depend on time and on
     /// objects that the planner does not watch.
-    async fn other_pods_are_busy(&self, known: &[(String, String)]) {
+    async fn wait_for_busy_pods_change(&self, known: &[(String, String)]) {
         loop {
             let busy_pods = self.busy_pods.clone();
-            if tokio::task::spawn_blocking(move || busy_pods.now()).await.is_ok_and(|now| now != known) {
+            if tokio::task::spawn_blocking(move || busy_pods.list()).await.is_ok_and(|now| now != known) {
                 return;
             }
             sleep(self.config.interval).await;
@@ -151,13 +151,13 @@ impl Controller {
     }
 
     /// Computes a plan as soon as the cache is synced.
-    async fn make_when_possible(&self, options: &PlanOptions, changes: &mut watch::Receiver<u64>) -> PlanOutcome {
+    async fn compute_plan_when_synced(&self, options: &PlanOptions, changes: &mut watch::Receiver<u64>) -> PlanOutcome {
         let (since, mut told) = (Instant::now(), None);
         loop {
             changes.mark_unchanged();
-            match self.make(options.clone()).await {
+            match self.compute_plan(options.clone()).await {
                 Ok(made) => return made,
-                Err(why) if since.elapsed() >= PATIENCE && told.as_ref() != Some(&why) => {
+                Err(why) if since.elapsed() >= SYNC_WARNING_DELAY && told.as_ref() != Some(&why) => {
                     tracing::warn!(%why, "cannot compute a consolidation plan; keeping the previous plan");
                     told = Some(why);
                 }
@@ -172,21 +172,21 @@ impl Controller {
         }
     }
 
-    async fn make(&self, options: PlanOptions) -> Result<PlanOutcome, String> {
+    async fn compute_plan(&self, options: PlanOptions) -> Result<PlanOutcome, String> {
         let (busy_pods, changes) = (self.busy_pods.clone(), *self.planner.changes().borrow());
         let job = self.planner.run(
             |_| true,
             move |cluster, about, has_time| {
                 let begun = Instant::now();
-                let options = PlanOptions { busy_pods: busy_pods.now(), ..options };
+                let options = PlanOptions { busy_pods: busy_pods.list(), ..options };
                 let mut plan = plan(cluster, &options, has_time);
-                about.add_unread_reasons(&BESIDES, &mut plan.unread);
+                about.add_unread_reasons(&EXTRA_INPUTS, &mut plan.unread);
                 let pools = by_pool(cluster, &options, &plan);
-                let (next_moment, busy_pods) = (next_moment(cluster), options.busy_pods);
+                let (next_moment, busy_pods) = (next_change_time(cluster), options.busy_pods);
                 PlanOutcome { plan, pools, next_moment, busy_pods, changes, took: begun.elapsed() }
             },
         );
-        let Done { result: mut made, is_current } = job.await?;
+        let JobResult { result: mut made, is_current } = job.await?;
         made.plan.exhausted &= is_current;
         self.metrics.planned(made.plan.planned_for, made.took);
         Ok(made)
@@ -204,7 +204,7 @@ impl Controller {
         self.metrics.published(&made.plan, &made.pools);
         let command = made.plan.command.as_ref();
         let nodes: Vec<String> = command.iter().flat_map(|command| command.nodes.clone()).collect();
-        let is_another = std::mem::replace(&mut *self.winner.lock(), nodes.clone()) != nodes;
+        let is_another = std::mem::replace(&mut *self.last_command_nodes.lock(), nodes.clone()) != nodes;
         if is_written {
             tracing::debug!(nodes = published.total.nodes, "updated the ConsolidationPlan");
             command.filter(|_| is_another).inspect(|command| self.metrics.pools_chosen(&command.node_pools));
@@ -214,11 +214,11 @@ impl Controller {
 }
 
 /// Waits until the wall clock reaches `moment`, or forever if it is `None`.
-async fn until(moment: Option<Timestamp>) {
+async fn sleep_until_wall_time(moment: Option<Timestamp>) {
     let Some(moment) = moment else { return std::future::pending().await };
     // Sleep in steps, because the wall clock can be adjusted.
     while let Ok(left) = Duration::try_from(moment.duration_since(Clock::wall())) {
-        sleep(left.min(PATIENCE)).await;
+        sleep(left.min(SYNC_WARNING_DELAY)).await;
     }
 }
 

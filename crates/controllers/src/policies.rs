@@ -35,7 +35,7 @@ const DEBOUNCE: Duration = Duration::from_millis(250);
 const RETRY: Duration = Duration::from_secs(5);
 
 /// A delay that effectively never expires, used when there is nothing to retry.
-const FAR: Duration = Duration::from_hours(24 * 365);
+const NEVER: Duration = Duration::from_hours(24 * 365);
 
 /// The controller for HandoverPolicy status.
 pub struct Controller {
@@ -61,7 +61,7 @@ impl Controller {
         let mut told = BTreeMap::new();
         let mut retry_at = Instant::now();
         loop {
-            let retry = if again.is_empty() { retry_at + FAR } else { retry_at };
+            let retry = if again.is_empty() { retry_at + NEVER } else { retry_at };
             tokio::select! {
                 () = self.shared.dirty.policies_changed() => tokio::time::sleep(DEBOUNCE).await,
                 () = tokio::time::sleep_until(retry) => {}
@@ -85,8 +85,8 @@ impl Controller {
                 if stop.is_cancelled() {
                     return;
                 }
-                self.report_mistakes(&namespace, &mut told);
-                if !self.namespace(&namespace).await {
+                self.report_ignored_annotations(&namespace, &mut told);
+                if !self.reconcile_namespace(&namespace).await {
                     again.insert(namespace);
                     retry_at = Instant::now() + RETRY;
                 }
@@ -95,8 +95,9 @@ impl Controller {
     }
 
     /// Publishes one Event for each handover annotation that has no effect.
-    fn report_mistakes(&self, namespace: &str, told: &mut BTreeMap<Box<str>, Vec<(Reference, String)>>) {
-        let (before, mistakes) = (told.remove(namespace).unwrap_or_default(), self.shared.index.mistakes(namespace));
+    fn report_ignored_annotations(&self, namespace: &str, told: &mut BTreeMap<Box<str>, Vec<(Reference, String)>>) {
+        let (before, mistakes) =
+            (told.remove(namespace).unwrap_or_default(), self.shared.index.annotation_errors(namespace));
         for (regarding, note) in mistakes.iter().filter(|mistake| !before.contains(mistake)).cloned() {
             self.shared.applier.publish_distinct_event(&Event {
                 namespace: namespace.to_owned(),
@@ -114,28 +115,28 @@ impl Controller {
     }
 
     /// Updates the status of the policies in a namespace. Returns `false` if a write must be retried.
-    async fn namespace(&self, namespace: &str) -> bool {
+    async fn reconcile_namespace(&self, namespace: &str) -> bool {
         let settings = self.shared.settings.load();
         let now = Clock::wall();
         let excluded = !settings.hold_enabled || self.shared.excludes(namespace);
-        let updates = self.shared.index.policies(namespace, &settings.default_policy, |state| {
-            desired(state, excluded, settings.rules.abandon_after, now)
+        let updates = self.shared.index.map_policies(namespace, &settings.default_policy, |state| {
+            status_update(state, excluded, settings.rules.abandon_after, now)
         });
-        let mut whole = true;
+        let mut succeeded = true;
         for update in updates.into_iter().flatten() {
             if let Err(error) = self.write(namespace, &update).await {
                 match error {
                     ApplyError::Gone { .. } => {}
                     // The conflicting change triggers another reconcile, or the new leader takes over.
-                    ApplyError::Conflict { .. } | ApplyError::NotLeading { .. } => whole = false,
+                    ApplyError::Conflict { .. } | ApplyError::NotLeading { .. } => succeeded = false,
                     _ => {
                         tracing::warn!(%error, "failed to update the HandoverPolicy status; retrying");
-                        whole = false;
+                        succeeded = false;
                     }
                 }
             }
         }
-        whole
+        succeeded
     }
 
     async fn write(&self, namespace: &str, update: &Update) -> Result<(), ApplyError> {
@@ -152,7 +153,12 @@ impl Controller {
 }
 
 /// Returns the policy's desired status if it differs from the current one.
-fn desired(state: &PolicyState<'_>, excluded: bool, abandon_after: SignedDuration, now: Timestamp) -> Option<Update> {
+fn status_update(
+    state: &PolicyState<'_>,
+    excluded: bool,
+    abandon_after: SignedDuration,
+    now: Timestamp,
+) -> Option<Update> {
     let policy = state.policy;
     let invalid = match &policy.target {
         Target::Invalid(problem) => Some(problem.as_str()),
@@ -162,9 +168,9 @@ fn desired(state: &PolicyState<'_>, excluded: bool, abandon_after: SignedDuratio
     let before = policy.status.clone().unwrap_or_default();
     let conditions = policy_status::conditions(&policy.view, invalid, excluded, &targets)
         .into_iter()
-        .map(|condition| stamped(condition, &before.conditions, policy.generation, now))
+        .map(|condition| to_api_condition(condition, &before.conditions, policy.generation, now))
         .collect();
-    let last = state.last.map(|hold| api::LastHandover {
+    let last = state.last_released.map(|hold| api::LastHandover {
         victim: hold.spec.victim_name.clone(),
         workload: hold.spec.workload.name.clone(),
         outcome: hold.status.outcome.map_or("Released", belay_decide::view::hold::Outcome::as_str).to_owned(),
@@ -186,7 +192,7 @@ fn desired(state: &PolicyState<'_>, excluded: bool, abandon_after: SignedDuratio
 }
 
 /// Converts a condition to its API form. `lastTransitionTime` changes only when the status does.
-fn stamped(new: Condition, before: &[ApiCondition], generation: i64, now: Timestamp) -> ApiCondition {
+fn to_api_condition(new: Condition, before: &[ApiCondition], generation: i64, now: Timestamp) -> ApiCondition {
     let status = match new.status {
         Some(true) => "True",
         Some(false) => "False",

@@ -13,18 +13,18 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use belay_decide::probe::{Memory, Transition, Verdict};
+use belay_decide::probe::{ProbeHistory, Transition, Verdict};
 use tokio_util::sync::CancellationToken;
 
 use super::OwnPod;
 use belay_cluster::apply::Applier;
 use belay_cluster::clock::Clock;
 use belay_cluster::lease::Leadership;
-use belay_cluster::live::probe::{Found, Prober};
+use belay_cluster::live::probe::{ProbeOutcome, Prober};
 use belay_cluster::metrics::Metrics;
 
 /// Maximum interval after an unsuccessful probe, so that the start and end of an outage are detected quickly.
-const ASK_AGAIN: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The controller that runs the self-probe.
 pub struct Controller {
@@ -37,9 +37,9 @@ pub struct Controller {
     pub applier: Arc<Applier>,
     pub metrics: Arc<Metrics>,
     /// State kept between probes.
-    pub memory: Memory,
+    pub memory: ProbeHistory,
     /// The last logged error from reading the webhook configuration.
-    pub unread: Option<String>,
+    pub last_config_error: Option<String>,
 }
 
 impl Controller {
@@ -54,8 +54,8 @@ impl Controller {
                 }
             } else {
                 // Only the leader probes, so a follower's last result is stale.
-                self.memory = Memory::default();
-                self.metrics.no_probe();
+                self.memory = ProbeHistory::default();
+                self.metrics.clear_probe();
                 self.interval
             };
             tokio::select! {
@@ -68,9 +68,9 @@ impl Controller {
 
     /// Probes once and returns the delay until the next probe.
     async fn probe(&mut self) -> Duration {
-        let Found { verdict, unread } = self.prober.probe().await;
+        let ProbeOutcome { verdict, unread } = self.prober.probe().await;
         if self.leadership.is_leader() {
-            if self.unread != unread {
+            if self.last_config_error != unread {
                 if let Some(problem) = &unread {
                     tracing::warn!(
                         %problem,
@@ -78,14 +78,14 @@ impl Controller {
                          endpoint it tests"
                     );
                 }
-                self.unread = unread;
+                self.last_config_error = unread;
             }
             self.metrics.probed(verdict.result(), verdict.is_reached(), Clock::wall());
             if let Some(news) = self.memory.observe(&verdict) {
                 self.report(news, &verdict);
             }
         }
-        if verdict.is_reached() == Some(true) { self.interval } else { self.interval.min(ASK_AGAIN) }
+        if verdict.is_reached() == Some(true) { self.interval } else { self.interval.min(RETRY_INTERVAL) }
     }
 
     fn report(&self, news: Transition, verdict: &Verdict) {
@@ -94,7 +94,7 @@ impl Controller {
                 tracing::warn!(why = %verdict, "the API server cannot reach the webhook");
                 (true, "WebhookNotReached")
             }
-            Transition::Back => {
+            Transition::Recovered => {
                 tracing::info!("the API server can reach the webhook again");
                 (false, "WebhookReached")
             }

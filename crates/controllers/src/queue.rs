@@ -28,7 +28,7 @@ const CONCURRENCY: usize = 16;
 
 /// Maximum time to wait for the cache to reflect a write, which normally takes milliseconds. After this long, the watch
 /// is broken or etcd was restored from a backup, and risking a conflict is better than waiting.
-const SEEN_WITHIN: Duration = Duration::from_secs(30);
+const CACHE_SYNC_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Retry delay after a transient write failure.
 pub const RETRY: SignedDuration = SignedDuration::from_secs(2);
@@ -41,13 +41,13 @@ const RETRY_REFUSED: SignedDuration = SignedDuration::from_secs(15);
 const RETRY_POD: SignedDuration = SignedDuration::from_mins(5);
 
 /// Maximum backoff for consecutive failed writes to one pod, so that a fix takes effect within minutes.
-const LONGEST_RETRY: SignedDuration = SignedDuration::from_mins(5);
+const MAX_BACKOFF: SignedDuration = SignedDuration::from_mins(5);
 
 /// Maximum backoff while the API server is unreachable. It is shorter because the pod itself needs no fix.
-const LONGEST_UNREACHED: SignedDuration = SignedDuration::from_secs(30);
+const MAX_UNREACHABLE_BACKOFF: SignedDuration = SignedDuration::from_secs(30);
 
 /// Maximum sleep, so that a forward jump of the wall clock is noticed in time.
-const LONGEST_SLEEP: Duration = Duration::from_secs(10);
+const MAX_SLEEP: Duration = Duration::from_secs(10);
 
 /// A controller that the queue drives.
 pub trait Reconciler {
@@ -79,9 +79,9 @@ pub async fn run<W: Reconciler>(work: W, leadership: &Leadership, health: &[Heal
     }
     // There is no notification if leadership was acquired before this subscription.
     changes.mark_changed();
-    let mut looks = FuturesUnordered::new();
+    let mut in_flight = FuturesUnordered::new();
     let mut busy: HashSet<W::Key> = HashSet::new();
-    let mut due = Due::default();
+    let mut due = DueQueue::default();
     // Whether a full resync is needed because changes may have been missed.
     let mut missed = true;
     loop {
@@ -90,7 +90,7 @@ pub async fn run<W: Reconciler>(work: W, leadership: &Leadership, health: &[Heal
             () = work.changed() => {}
             () = tokio::time::sleep(sleep) => {}
             _ = changes.changed() => {}
-            Some((key, wake)) = looks.next() => {
+            Some((key, wake)) = in_flight.next() => {
                 busy.remove(&key);
                 if let Some(at) = wake {
                     wakes.insert(key, at);
@@ -103,7 +103,7 @@ pub async fn run<W: Reconciler>(work: W, leadership: &Leadership, health: &[Heal
         if !leading {
             // Discard the changes. The next leader reconciles every key anyway.
             work.take();
-            due = Due::default();
+            due = DueQueue::default();
             wakes = RequeueTimers::default();
             missed = true;
             continue;
@@ -121,36 +121,36 @@ pub async fn run<W: Reconciler>(work: W, leadership: &Leadership, health: &[Heal
             wakes.remove(&key);
             busy.insert(key.clone());
             let work = &work;
-            looks.push(async move {
+            in_flight.push(async move {
                 let wake = work.reconcile(&key).await;
                 (key, wake)
             });
         }
     }
-    while looks.next().await.is_some() {}
+    while in_flight.next().await.is_some() {}
 }
 
 /// A FIFO queue of due keys, in which urgent keys come first.
-struct Due<K> {
+struct DueQueue<K> {
     urgent: VecDeque<K>,
     others: VecDeque<K>,
     /// Each queued key, and whether it is urgent.
-    known: HashMap<K, bool>,
+    queued: HashMap<K, bool>,
 }
 
-impl<K> Default for Due<K> {
+impl<K> Default for DueQueue<K> {
     fn default() -> Self {
-        Self { urgent: VecDeque::new(), others: VecDeque::new(), known: HashMap::new() }
+        Self { urgent: VecDeque::new(), others: VecDeque::new(), queued: HashMap::new() }
     }
 }
 
-impl<K: Clone + Eq + Hash> Due<K> {
+impl<K: Clone + Eq + Hash> DueQueue<K> {
     fn insert(&mut self, key: K, is_urgent: bool) {
         // A key that becomes urgent leaves a stale entry in `others`, which `take` skips.
-        if self.known.get(&key).is_some_and(|urgent| *urgent || !is_urgent) {
+        if self.queued.get(&key).is_some_and(|urgent| *urgent || !is_urgent) {
             return;
         }
-        self.known.insert(key.clone(), is_urgent);
+        self.queued.insert(key.clone(), is_urgent);
         if is_urgent { &mut self.urgent } else { &mut self.others }.push_back(key);
     }
 
@@ -162,13 +162,13 @@ impl<K: Clone + Eq + Hash> Due<K> {
             while taken.len() < room
                 && let Some(key) = queue.pop_front()
             {
-                if self.known.get(&key) != Some(&is_urgent) {
+                if self.queued.get(&key) != Some(&is_urgent) {
                     continue;
                 }
                 if busy.contains(&key) {
                     later.push_back(key);
                 } else {
-                    self.known.remove(&key);
+                    self.queued.remove(&key);
                     taken.push(key);
                 }
             }
@@ -216,15 +216,15 @@ impl<K: Clone + Ord> RequeueTimers<K> {
     }
 
     fn sleep(&self, now: Timestamp) -> Duration {
-        let Some((next, _)) = self.order.first() else { return LONGEST_SLEEP };
+        let Some((next, _)) = self.order.first() else { return MAX_SLEEP };
         // Sleep slightly longer, so that the timer is due on wakeup.
         let wait = Duration::try_from(next.duration_since(now)).unwrap_or_default();
-        wait.saturating_add(Duration::from_millis(5)).min(LONGEST_SLEEP)
+        wait.saturating_add(Duration::from_millis(5)).min(MAX_SLEEP)
     }
 }
 
 /// Returns the time to retry a failed write.
-pub fn again(error: &ApplyError, now: Timestamp) -> Timestamp {
+pub fn retry_at(error: &ApplyError, now: Timestamp) -> Timestamp {
     now.saturating_add(pause_after(error)).unwrap_or(Timestamp::MAX)
 }
 
@@ -236,16 +236,16 @@ fn pause_after(error: &ApplyError) -> SignedDuration {
 
 /// Logs a failed write of `what` to a pod and returns the time to retry. The delay doubles for each of the `before`
 /// previous consecutive failures.
-pub fn pod_failed(pod: &PodKey, what: &str, error: &ApplyError, before: u32, now: Timestamp) -> Timestamp {
+pub fn handle_pod_write_error(pod: &PodKey, what: &str, error: &ApplyError, before: u32, now: Timestamp) -> Timestamp {
     if error.is_benign() {
         tracing::debug!(%pod, %error, "write skipped; requeueing");
     } else {
         tracing::warn!(%pod, what, %error, "failed to reconcile the pod; retrying");
     }
     let (first, longest) = match error {
-        ApplyError::Refused { .. } => (RETRY_POD, LONGEST_RETRY),
-        ApplyError::Unreachable { .. } => (pause_after(error), LONGEST_UNREACHED),
-        _ => (pause_after(error), LONGEST_RETRY),
+        ApplyError::Refused { .. } => (RETRY_POD, MAX_BACKOFF),
+        ApplyError::Unreachable { .. } => (pause_after(error), MAX_UNREACHABLE_BACKOFF),
+        _ => (pause_after(error), MAX_BACKOFF),
     };
     // Ten doublings already exceed every maximum backoff.
     let factor = 1 << before.min(10);
@@ -285,15 +285,15 @@ impl<K: Clone + Eq + Hash> Failures<K> {
 ///
 /// The response to a write arrives before its watch event. A decision based on the old version would cause a conflict,
 /// so the key is skipped until the cache reflects the write.
-pub struct Written<K>(Mutex<HashMap<K, (Instant, Vec<Superseded>)>>);
+pub struct PendingWrites<K>(Mutex<HashMap<K, (Instant, Vec<Superseded>)>>);
 
-impl<K> Default for Written<K> {
+impl<K> Default for PendingWrites<K> {
     fn default() -> Self {
         Self(Mutex::default())
     }
 }
 
-impl<K: Clone + Eq + Hash> Written<K> {
+impl<K: Clone + Eq + Hash> PendingWrites<K> {
     /// Stops waiting for the key's writes.
     pub fn forget(&self, key: &K) {
         self.0.lock().remove(key);
@@ -316,7 +316,7 @@ impl<K: Clone + Eq + Hash> Written<K> {
         let Some((since, superseded)) = all.get(key) else { return false };
         let awaited =
             versions.any(|(uid, version)| superseded.iter().any(|old| old.uid == uid && old.version == version));
-        if !awaited || since.elapsed() > SEEN_WITHIN {
+        if !awaited || since.elapsed() > CACHE_SYNC_TIMEOUT {
             all.remove(key);
             return false;
         }

@@ -26,7 +26,7 @@ pub enum SafeToEvict {
 
 impl SafeToEvict {
     /// Parses the annotation's value. Returns `None` unless it matches exactly.
-    pub fn read(value: &str) -> Option<Self> {
+    pub fn parse(value: &str) -> Option<Self> {
         [Self::True, Self::False, Self::OnCompletion].into_iter().find(|known| known.as_str() == value)
     }
 

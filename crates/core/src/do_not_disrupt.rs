@@ -19,12 +19,12 @@ pub enum DoNotDisrupt {
     /// Active until this time: the pod's start time plus the duration.
     Until(Timestamp),
     /// The duration has elapsed.
-    Over,
+    Expired,
 }
 
 impl DoNotDisrupt {
     /// Parses the annotation's value. `started` is the pod's start time.
-    pub fn read(value: &str, started: Option<Timestamp>, now: Timestamp) -> Self {
+    pub fn parse(value: &str, started: Option<Timestamp>, now: Timestamp) -> Self {
         if value == "true" {
             return Self::Always;
         }
@@ -33,7 +33,7 @@ impl DoNotDisrupt {
         };
         let Some(started) = started else { return Self::NotStarted };
         match started.checked_add(time) {
-            Ok(until) if until <= now => Self::Over,
+            Ok(until) if until <= now => Self::Expired,
             Ok(until) => Self::Until(until),
             // The end time overflows the timestamp range.
             Err(_) => Self::Always,

@@ -18,7 +18,7 @@ pub fn parse(text: &str) -> Option<SignedDuration> {
     }
     let mut total: u128 = 0;
     while !rest.is_empty() {
-        let (nanos, after) = component(rest)?;
+        let (nanos, after) = parse_component(rest)?;
         total = total.checked_add(nanos)?;
         rest = after;
     }
@@ -29,10 +29,10 @@ pub fn parse(text: &str) -> Option<SignedDuration> {
 }
 
 /// Parses the first number and its unit. Returns the nanoseconds and the remaining text.
-fn component(text: &str) -> Option<(u128, &str)> {
-    let (whole, after) = digits(text);
+fn parse_component(text: &str) -> Option<(u128, &str)> {
+    let (whole, after) = split_digits(text);
     let (fraction, after) = match after.strip_prefix('.') {
-        Some(after) => digits(after),
+        Some(after) => split_digits(after),
         None => ("", after),
     };
     if whole.is_empty() && fraction.is_empty() {
@@ -60,7 +60,7 @@ fn component(text: &str) -> Option<(u128, &str)> {
     Some((whole.checked_mul(scale)?.checked_add(part)?, after))
 }
 
-fn digits(text: &str) -> (&str, &str) {
+fn split_digits(text: &str) -> (&str, &str) {
     text.split_at(text.find(|symbol: char| !symbol.is_ascii_digit()).unwrap_or(text.len()))
 }
 

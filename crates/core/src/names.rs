@@ -1,19 +1,19 @@
 //! Validates names like the API server does (Kubernetes `apimachinery/pkg/util/validation`).
 
 /// Maximum length of a DNS label and of a label value.
-const LABEL: usize = 63;
+const MAX_LABEL_LEN: usize = 63;
 
 /// Maximum length of a DNS subdomain.
-const DOMAIN: usize = 253;
+const MAX_SUBDOMAIN_LEN: usize = 253;
 
 /// Returns whether `text` is a valid DNS label, such as a namespace name.
 pub fn is_dns_label(text: &str) -> bool {
-    text.len() <= LABEL && is_word(text, is_small, b"-")
+    text.len() <= MAX_LABEL_LEN && is_word(text, is_lowercase_alphanumeric, b"-")
 }
 
 /// Returns whether `text` is a valid DNS subdomain, such as an API group.
 pub fn is_dns_subdomain(text: &str) -> bool {
-    text.len() <= DOMAIN && text.split('.').all(|part| is_word(part, is_small, b"-"))
+    text.len() <= MAX_SUBDOMAIN_LEN && text.split('.').all(|part| is_word(part, is_lowercase_alphanumeric, b"-"))
 }
 
 pub fn is_label_key(text: &str) -> bool {
@@ -22,10 +22,10 @@ pub fn is_label_key(text: &str) -> bool {
 }
 
 pub fn is_label_value(text: &str) -> bool {
-    text.is_empty() || (text.len() <= LABEL && is_word(text, |byte| byte.is_ascii_alphanumeric(), b"-_."))
+    text.is_empty() || (text.len() <= MAX_LABEL_LEN && is_word(text, |byte| byte.is_ascii_alphanumeric(), b"-_."))
 }
 
-fn is_small(byte: u8) -> bool {
+fn is_lowercase_alphanumeric(byte: u8) -> bool {
     byte.is_ascii_lowercase() || byte.is_ascii_digit()
 }
 

@@ -14,7 +14,7 @@ pub const GROUPS: [&str; 5] = [
 ];
 
 /// Returns the pool name from a node's labels. Karpenter's label takes precedence.
-pub fn of_labels<'a>(label: impl Fn(&str) -> Option<&'a str>) -> Option<&'a str> {
+pub fn from_labels<'a>(label: impl Fn(&str) -> Option<&'a str>) -> Option<&'a str> {
     std::iter::once(KARPENTER).chain(GROUPS).find_map(|key| label(key).filter(|name| !name.is_empty()))
 }
 

@@ -6,7 +6,7 @@ pub struct BudgetStatus {
     /// The budget allows no disruptions.
     pub is_exhausted: bool,
     /// Pods that are not ready can be evicted even if the budget is exhausted.
-    pub lets_unready_go: bool,
+    pub allows_unready_eviction: bool,
 }
 
 /// The reason that a pod cannot be evicted.
@@ -25,7 +25,7 @@ pub fn blocks(budgets: impl IntoIterator<Item = BudgetStatus>, is_ready: bool) -
     if budgets.next().is_some() {
         return Some(Blocked::SeveralBudgets);
     }
-    (only.is_exhausted && (is_ready || !only.lets_unready_go)).then_some(Blocked::Exhausted)
+    (only.is_exhausted && (is_ready || !only.allows_unready_eviction)).then_some(Blocked::Exhausted)
 }
 
 #[cfg(test)]

@@ -24,16 +24,14 @@ pub enum Action {
         status: HoldStatus,
     },
     /// Record in an EvictionHold that the pod's eviction is still being requested.
-    NoteRequest {
+    RecordRequest {
         /// The `resourceVersion` is not a precondition, because other writes to the hold do not affect this one.
         hold: ObjectRef,
         /// Time of the request.
         at: Timestamp,
     },
     /// Delete an EvictionHold whose history TTL has expired, or whose eviction is no longer wanted.
-    DeleteHold {
-        hold: ObjectRef,
-    },
+    DeleteHold { hold: ObjectRef },
     /// Update the restart slot in a Deployment's pod template and the Deployment's handover records in one write.
     PatchTemplate {
         deployment: ObjectRef,
@@ -45,9 +43,7 @@ pub enum Action {
         field_manager: Option<String>,
     },
     /// Delete an empty ReplicaSet that differs from another ReplicaSet only in its restart slot.
-    DeleteReplicaSet {
-        set: ObjectRef,
-    },
+    DeleteReplicaSet { set: ObjectRef },
     /// Update a workload's copy of its autoscaler's surge record.
     CopySurge {
         kind: WorkloadKind,
@@ -74,7 +70,7 @@ pub enum Action {
     },
     /// Update only the surge record. Fails if the object's `resourceVersion` has changed, even if the record is the
     /// same.
-    NoteSurge {
+    UpdateSurgeRecord {
         scaler_kind: ScalerKind,
         object: ObjectRef,
         /// The new surge record. `None` removes it.
@@ -102,10 +98,7 @@ pub enum Action {
         owner: ObjectRef,
     },
     /// Report Belay's progress as a responder to a `lifecycle.k8s.io` Eviction.
-    Respond {
-        eviction: ObjectRef,
-        report: Report,
-    },
+    Respond { eviction: ObjectRef, report: Report },
     /// Publish a Kubernetes Event.
     Event(Event),
 }
@@ -142,15 +135,15 @@ impl Reference {
     }
 
     pub fn workload(workload: &DeploymentView) -> Self {
-        Self::of_kind(workload.kind, &workload.name, &workload.uid)
+        Self::for_workload_kind(workload.kind, &workload.name, &workload.uid)
     }
 
     /// Returns a reference to the workload of a handover hold.
     pub fn workload_of(hold: &HoldSpec) -> Self {
-        Self::of_kind(WorkloadKind::of(&hold.workload.kind), &hold.workload.name, &hold.workload.uid)
+        Self::for_workload_kind(WorkloadKind::from_kind(&hold.workload.kind), &hold.workload.name, &hold.workload.uid)
     }
 
-    fn of_kind(kind: WorkloadKind, name: &str, uid: &str) -> Self {
+    fn for_workload_kind(kind: WorkloadKind, name: &str, uid: &str) -> Self {
         Self { api_version: kind.api_version(), kind: kind.as_str(), ..Self::deployment(name, uid) }
     }
 
@@ -169,7 +162,7 @@ impl Reference {
     }
 
     /// Returns a reference to a label or annotation of a pod.
-    pub fn pod_mark(name: &str, uid: &str, key: &Key) -> Self {
+    pub fn pod_metadata_key(name: &str, uid: &str, key: &Key) -> Self {
         let map = match key {
             Key::Label(_) => "labels",
             Key::Annotation(_) => "annotations",

@@ -233,7 +233,7 @@ impl Held {
     }
 
     /// Builds the denial for a pod whose cached state is out of date.
-    pub fn unseen(victim: &PodView, deadline: Timestamp, now: Timestamp) -> Self {
+    pub fn for_stale_cache(victim: &PodView, deadline: Timestamp, now: Timestamp) -> Self {
         let awaited = "the pod was just created or became ready; waiting for the webhook's cache to sync".to_owned();
         Self::with_message(victim, "NotSeenYet", awaited, None, deadline, now)
     }

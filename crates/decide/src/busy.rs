@@ -23,6 +23,7 @@ mod tests;
 
 pub use fields::Fields;
 pub use rule::{
-    AutoscalerHint, HintSwitches, LONGEST_BUSY, OnBusy, OnIdle, OnUnknown, OwnerRule, Rule, RuleError, RuleSpec, State,
+    AutoscalerHint, HintSwitches, MAX_BUSY_LIMIT, OnBusy, OnIdle, OnUnknown, OwnerRule, Rule, RuleError, RuleSpec,
+    State,
 };
 pub use state::{BusyPod, ControllerRef, Owner, OwnerLookup, StateInputs, StateReason, Verdict, evaluate_state};

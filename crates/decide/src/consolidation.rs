@@ -7,16 +7,16 @@
 mod action;
 mod execution;
 mod node_claim;
+mod rotation;
 mod step;
 #[cfg(test)]
 mod tests;
-mod turns;
 mod undo;
 mod view;
 
 pub use action::Action;
 pub use execution::{Execution, Reason, Replacement, Source, Step, Withdrawal};
 pub use node_claim::{NodeClaimRequirements, added_do_not_disrupt, node_claim};
+pub use rotation::PoolRotation;
 pub use step::{Input, Next, ValidationRequest, ValidationResult, begin, next};
-pub use turns::Turns;
 pub use view::{NodeClaimView, NodeView, ObservedState};

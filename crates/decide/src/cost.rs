@@ -22,11 +22,11 @@
 //! **Value range.** Karpenter also reads the annotation. A pod contributes `1 + value / 2^27 + priority / 2^25` to the
 //! cost of disrupting its node. If the contributions sum to zero, Karpenter treats the node as empty and deletes it
 //! without a simulation (`pkg/utils/disruption`, `EvictionCost`; `pkg/controllers/disruption/types.go`, `IsEmpty`).
-//! Every value is therefore within ±[`BOUND`], which changes a contribution by less than 0.01. A pod whose priority is
+//! Every value is therefore within ±[`MAX_COST_MAGNITUDE`], which changes a contribution by less than 0.01. A pod whose priority is
 //! so low that even this would matter gets no value ([`view::LOWEST_PRIORITY`]).
 
 pub mod cluster;
-mod code;
+mod encoding;
 mod group;
 mod nodes;
 mod number;
@@ -46,13 +46,13 @@ mod testing;
 mod tests;
 
 pub use crate::view::cost::CostOwner;
-pub use crate::view::cost::{BOUND, COST_ANNOTATION, VICTIM};
+pub use crate::view::cost::{COST_ANNOTATION, HELD_POD_COST, MAX_COST_MAGNITUDE};
 pub use group::{Group, Occupancy, Protection};
 pub use nodes::Nodes;
-pub use pass::{Input, Pass, pass, pass_remembering};
-pub use ranking::{Freed, Occupancies, Ranked, Ranking, Remembered, Verdict, rank};
+pub use pass::{Input, Pass, pass, pass_with_history};
+pub use ranking::{FreedTimes, Occupancies, RankedNode, Ranking, RankingHistory, Verdict, rank};
 pub use values::{ValueContext, Withheld, at_bind, desired, spread_over, withheld};
-pub use view::{Constraint, CostPod, Keep, NodeFacts, Options, PodHold, Readiness, SetKind, SetView, SkipReason};
+pub use view::{Constraint, CostPod, KeepReason, NodeFacts, Options, PodHold, Readiness, SetKind, SetView, SkipReason};
 pub use write::{Write, bind_annotations, write};
 
 /// The annotation that a workload sets to `Off` to opt out of deletion costs.

@@ -16,7 +16,7 @@ use crate::view::hold::{HoldTrigger, HoldView, Outcome};
 pub const DEFAULT_ABANDON_AFTER: SignedDuration = SignedDuration::from_mins(6);
 
 /// The API truncates times to whole seconds, so a request can be up to this much later than recorded.
-const CUT_OFF: SignedDuration = SignedDuration::from_secs(1);
+const TIMESTAMP_PRECISION: SignedDuration = SignedDuration::from_secs(1);
 
 /// A point in time on two clocks. Wall time can be compared with times that other replicas wrote. Uptime is monotonic,
 /// so setting the wall clock back cannot extend a hold.
@@ -29,7 +29,7 @@ pub struct Moment {
 
 /// A webhook replica's in-memory state for a pod that it held. State that must outlive the process is in the API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Memory {
+pub struct LocalHoldState {
     /// When this replica received the first request.
     pub first: Moment,
     /// Uptime at the latest request.
@@ -66,14 +66,14 @@ pub fn ends_at(hold: &HoldView, abandon_after: SignedDuration) -> Timestamp {
         }
         _ => last_request(hold),
     };
-    last.saturating_add(abandon_after.saturating_add(CUT_OFF)).unwrap_or(Timestamp::MAX)
+    last.saturating_add(abandon_after.saturating_add(TIMESTAMP_PRECISION)).unwrap_or(Timestamp::MAX)
 }
 
 /// The known state of the drain that a request belongs to. Empty if the request starts a new drain.
 #[derive(Clone, Copy, Debug)]
 pub struct Drain<'a> {
     /// This replica's in-memory state.
-    pub memory: Option<Memory>,
+    pub memory: Option<LocalHoldState>,
     pub hold: Option<&'a HoldView>,
     /// The record of the restart in this drain.
     pub record: Option<&'a HandoverRecord>,
@@ -83,15 +83,15 @@ pub struct Drain<'a> {
 
 impl<'a> Drain<'a> {
     /// Selects the pod's state for the current drain, and ignores state from earlier drains.
-    pub fn of(
+    pub fn current(
         victim_uid: &str,
-        memory: Option<&Memory>,
+        memory: Option<&LocalHoldState>,
         hold: Option<&'a HoldView>,
         deployment: &'a DeploymentView,
         abandon_after: SignedDuration,
         now: Moment,
     ) -> Self {
-        let goes_on = |memory: &Memory| now.uptime.saturating_sub(memory.last) < abandon_after.unsigned_abs();
+        let goes_on = |memory: &LocalHoldState| now.uptime.saturating_sub(memory.last) < abandon_after.unsigned_abs();
         let memory = memory.copied().filter(goes_on);
         // This replica has received requests continuously since this time, whether or not they could be recorded.
         let since = memory.map_or(now.wall, |memory| memory.first.wall.min(now.wall));
@@ -112,12 +112,12 @@ impl<'a> Drain<'a> {
 
     /// Returns the hold, unless it ended as `NotNeeded` or `Abandoned`. In those cases a new request for a protected
     /// pod is held again until the original deadline.
-    pub fn binding_hold(&self) -> Option<&'a HoldView> {
+    pub fn effective_hold(&self) -> Option<&'a HoldView> {
         self.hold.filter(|hold| !matches!(hold.status.outcome, Some(Outcome::NotNeeded | Outcome::Abandoned)))
     }
 
     /// Returns whether the pod has been held in this drain.
     pub fn has_begun(&self) -> bool {
-        self.binding_hold().is_some() || self.hold.is_none() && (self.memory.is_some() || self.record.is_some())
+        self.effective_hold().is_some() || self.hold.is_none() && (self.memory.is_some() || self.record.is_some())
     }
 }

@@ -17,13 +17,13 @@ use crate::view::hold::HoldSpec;
 
 /// The result of the busy rule check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ByRule {
+pub enum BusyRuleResult {
     /// No rule matches the pod.
     NoRule,
     /// A rule might match the pod, but the cache has not synced.
     NotSynced,
     /// The result of the pod's rule.
-    Says(Step),
+    Evaluated(Step),
 }
 
 /// The combined decision of the busy rule and the policy, before dry run handling.
@@ -33,7 +33,7 @@ pub struct EvictionOutcome {
     /// A hold that still has to be recorded.
     pub record: Option<HoldSpec>,
     /// The busy rule decided the eviction, so no policy was evaluated.
-    pub is_of_rule: bool,
+    pub is_decided_by_rule: bool,
     /// The busy rule evaluated a running pod and allows its eviction. A live read of the pod cannot change that.
     pub is_allowed_by_rule: bool,
     /// An enabled feature applies to the pod, so the eviction is counted in metrics.
@@ -42,20 +42,28 @@ pub struct EvictionOutcome {
 
 /// Evaluates the busy rule and then the policy. `by_policy` is called only if the rule does not decide the eviction. It
 /// returns `None` if handovers are disabled.
-pub fn decide(by_rule: ByRule, by_policy: impl FnOnce() -> Option<hold::Decision>) -> EvictionOutcome {
-    let is_allowed_by_rule = matches!(&by_rule, ByRule::Says(step) if step.is_allowed_by_rule());
+pub fn decide(by_rule: BusyRuleResult, by_policy: impl FnOnce() -> Option<hold::Decision>) -> EvictionOutcome {
+    let is_allowed_by_rule = matches!(&by_rule, BusyRuleResult::Evaluated(step) if step.is_allowed_by_rule());
     // The reason for allowing the eviction if no policy protects the pod.
     let unprotected = match by_rule {
-        ByRule::NoRule | ByRule::Says(Step::Pass(PassReason::NotHeld) | Step::ReadLive) => Allowed::NotProtected,
+        BusyRuleResult::NoRule | BusyRuleResult::Evaluated(Step::Pass(PassReason::NotHeld) | Step::ReadLive) => {
+            Allowed::NotProtected
+        }
         // Fail open, and report it.
-        ByRule::NotSynced => Allowed::NotSynced,
-        ByRule::Says(Step::Pass(PassReason::Idle | PassReason::NotBegun)) => Allowed::Idle,
-        ByRule::Says(Step::Decided(decision)) => match decision.release() {
+        BusyRuleResult::NotSynced => Allowed::NotSynced,
+        BusyRuleResult::Evaluated(Step::Pass(PassReason::Idle | PassReason::NotStarted)) => Allowed::Idle,
+        BusyRuleResult::Evaluated(Step::Decided(decision)) => match decision.release() {
             // The rule released the pod, but it could still be its Deployment's only replica.
             Some(released) => released.clone(),
             None => {
                 let (answer, record) = (decision.answer, decision.record);
-                return EvictionOutcome { answer, record, is_of_rule: true, is_allowed_by_rule, is_counted: true };
+                return EvictionOutcome {
+                    answer,
+                    record,
+                    is_decided_by_rule: true,
+                    is_allowed_by_rule,
+                    is_counted: true,
+                };
             }
         },
     };
@@ -65,7 +73,7 @@ pub fn decide(by_rule: ByRule, by_policy: impl FnOnce() -> Option<hold::Decision
         Some(decision) if decision.answer != Answer::Allow(Allowed::NotProtected) => (decision.answer, decision.record),
         _ => (Answer::Allow(unprotected), None),
     };
-    EvictionOutcome { answer, record, is_of_rule: false, is_allowed_by_rule, is_counted }
+    EvictionOutcome { answer, record, is_decided_by_rule: false, is_allowed_by_rule, is_counted }
 }
 
 impl EvictionOutcome {

@@ -29,9 +29,9 @@ pub struct Evictor {
     /// The client evicts pods to restart or resize them, not to drain nodes.
     pub restarts: bool,
     /// How long the client retries for one pod.
-    pub limit: Limit,
+    pub limit: RetryLimit,
     /// What the client does after a 429 response, as a clause without a subject or period.
-    pub when_refused: &'static str,
+    pub when_denied: &'static str,
     /// Source of this information: a repository and file, or a document.
     pub source: &'static str,
 }
@@ -44,15 +44,12 @@ pub enum User {
     /// A service account with this name in any namespace, optionally prefixed with a Helm release name and a hyphen.
     ServiceAccount(&'static str),
     /// A service account in one specific namespace, for names that are ambiguous on their own.
-    ServiceAccountIn {
-        namespace: &'static str,
-        name: &'static str,
-    },
+    ServiceAccountIn { namespace: &'static str, name: &'static str },
 }
 
 /// How long an eviction client retries for one pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Limit {
+pub enum RetryLimit {
     /// A fixed timeout.
     Fixed {
         /// The default timeout.
@@ -65,18 +62,18 @@ pub enum Limit {
     /// The client retries indefinitely.
     Unlimited,
     /// The client retries indefinitely unless this setting is used. The request does not show the setting's value.
-    Told(&'static str),
+    Configurable(&'static str),
     /// The timeout is not documented.
     Unknown,
 }
 
-impl Limit {
+impl RetryLimit {
     /// Returns the maximum retry duration, or `None` if it is unlimited or unknown.
     pub fn at_most(&self) -> Option<Duration> {
         match self {
             Self::Fixed { limit, .. } => Some(*limit),
             Self::Once => Some(Duration::ZERO),
-            Self::Unlimited | Self::Told(_) | Self::Unknown => None,
+            Self::Unlimited | Self::Configurable(_) | Self::Unknown => None,
         }
     }
 }
@@ -88,20 +85,22 @@ impl Evictor {
     }
 
     /// Describes how long the client waits, for example `waits up to 2 min (--max-pod-eviction-time)`.
-    pub fn patience(&self) -> String {
+    pub fn describe_timeout(&self) -> String {
         match self.limit {
-            Limit::Fixed { limit, setting: Some(setting) } => format!("waits up to {} ({setting})", in_words(limit)),
-            Limit::Fixed { limit, setting: None } => format!("waits up to {}", in_words(limit)),
-            Limit::Once => "tries once per cycle and does not wait".to_owned(),
-            Limit::Unlimited => "waits indefinitely".to_owned(),
-            Limit::Told(setting) => format!("waits indefinitely unless a timeout is set ({setting})"),
-            Limit::Unknown => "has no documented timeout".to_owned(),
+            RetryLimit::Fixed { limit, setting: Some(setting) } => {
+                format!("waits up to {} ({setting})", format_duration(limit))
+            }
+            RetryLimit::Fixed { limit, setting: None } => format!("waits up to {}", format_duration(limit)),
+            RetryLimit::Once => "tries once per cycle and does not wait".to_owned(),
+            RetryLimit::Unlimited => "waits indefinitely".to_owned(),
+            RetryLimit::Configurable(setting) => format!("waits indefinitely unless a timeout is set ({setting})"),
+            RetryLimit::Unknown => "has no documented timeout".to_owned(),
         }
     }
 }
 
 /// Returns the known eviction client for a user name (`userInfo.username` of the AdmissionReview).
-pub fn recognise(username: &str) -> Option<&'static Evictor> {
+pub fn recognize(username: &str) -> Option<&'static Evictor> {
     let account = username.strip_prefix("system:serviceaccount:").and_then(|rest| rest.split_once(':'));
     known().iter().find(|evictor| {
         evictor.users.iter().any(|user| match *user {
@@ -124,7 +123,7 @@ fn is_or_ends_with(account: &str, name: &str) -> bool {
         .is_some_and(|release| release.is_empty() || (release.len() > 1 && release.ends_with('-')))
 }
 
-fn in_words(limit: Duration) -> String {
+fn format_duration(limit: Duration) -> String {
     let seconds = limit.as_secs();
     match (seconds / 3600, seconds / 60 % 60, seconds % 60) {
         (0, 0, seconds) => format!("{seconds} s"),

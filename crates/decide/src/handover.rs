@@ -5,9 +5,9 @@
 
 mod held;
 mod hold_status;
-mod leaving;
 pub mod live;
 pub mod plan;
+mod proactive;
 pub mod reconcile;
 mod restart;
 mod revisions;
@@ -17,7 +17,7 @@ pub mod situation;
 mod tests;
 
 pub use self::plan::{HandoverRules, Plan};
-pub use leaving::has_begun;
 pub use live::LivePod;
+pub use proactive::has_begun;
 pub use reconcile::reconcile;
 pub use situation::{Situation, Workload, situation};

@@ -5,16 +5,16 @@
 //! documented in `docs/concepts/holds.md`. Each response has a reason, which is the metric label and is shown to the
 //! user of the eviction client.
 
+pub mod stale_cache;
 #[cfg(test)]
 mod tests;
-pub mod unseen;
 
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
 use crate::answer::{Allowed, Answer, Held};
-use crate::drain::{self, Drain, Memory, Moment};
+use crate::drain::{self, Drain, LocalHoldState, Moment};
 use crate::evictors;
 use crate::handover::{Situation, Workload, scale, situation};
 use crate::policy::{self, Mode, Protection, Unsupported};
@@ -71,7 +71,7 @@ impl Rules {
     /// Returns whether `user` is a tool that restarts or resizes pods, and such tools are ignored. They need a new pod
     /// rather than an empty node, enforce their own availability limits, and would trigger a rollout on every eviction.
     fn ignores_restarter(&self, user: &str) -> bool {
-        self.ignore_restarters && evictors::recognise(user).is_some_and(|evictor| evictor.restarts)
+        self.ignore_restarters && evictors::recognize(user).is_some_and(|evictor| evictor.restarts)
     }
 
     /// Returns whether the namespace is excluded. Its pods are never held, and Belay reports nothing about them.
@@ -94,7 +94,7 @@ pub struct Facts<'a> {
     /// The pod's EvictionHold.
     pub hold: Option<&'a HoldView>,
     /// The reason the workload's opt-in annotation does not take effect, if any.
-    pub mistake: Option<&'a str>,
+    pub opt_in_error: Option<&'a str>,
     /// Whether the controller's Deployment is scaled to zero. A Lease without a holder would not prove that the
     /// controller is stopped, because a new leader may be starting.
     pub controller_is_stopped: bool,
@@ -105,7 +105,7 @@ pub struct Facts<'a> {
 pub struct Decision {
     pub answer: Answer,
     /// The replica's new in-memory state for this pod, or `None` if it is unchanged.
-    pub memory: Option<Memory>,
+    pub memory: Option<LocalHoldState>,
     /// The EvictionHold to create, if the cache has none for this drain. An earlier hold must be deleted first.
     pub record: Option<HoldSpec>,
 }
@@ -121,7 +121,7 @@ pub fn decide(
     request: &Request<'_>,
     rules: &Rules,
     facts: &Facts<'_>,
-    memory: Option<&Memory>,
+    memory: Option<&LocalHoldState>,
     now: Moment,
 ) -> Decision {
     if rules.excludes(request.namespace) {
@@ -143,7 +143,7 @@ fn decide_for_pod(
     request: &Request<'_>,
     rules: &Rules,
     facts: &Facts<'_>,
-    memory: Option<&Memory>,
+    memory: Option<&LocalHoldState>,
     now: Moment,
 ) -> Decision {
     let Some(victim) = facts.victim else {
@@ -156,7 +156,7 @@ fn decide_for_pod(
     }
     let (Some(workload), Some(protection)) = (facts.workload, facts.protection) else {
         return Decision::allow(
-            facts.mistake.map_or(Allowed::NotProtected, |why| Allowed::InvalidOptIn(why.to_owned())),
+            facts.opt_in_error.map_or(Allowed::NotProtected, |why| Allowed::InvalidOptIn(why.to_owned())),
         );
     };
     let ignored = |patterns: &[String]| policy::evictor_matches(patterns, request.evictor);
@@ -166,8 +166,8 @@ fn decide_for_pod(
     {
         return Decision::allow(Allowed::IgnoredEvictor);
     }
-    let hold = facts.hold.filter(|hold| hold.is_of(HoldReason::Handover, &victim.uid));
-    let drain = Drain::of(&victim.uid, memory, hold, workload.deployment, rules.abandon_after, now);
+    let hold = facts.hold.filter(|hold| hold.is_for(HoldReason::Handover, &victim.uid));
+    let drain = Drain::current(&victim.uid, memory, hold, workload.deployment, rules.abandon_after, now);
     let unsupported = policy::supported(workload.deployment, &protection.settings, workload.autoscaler).err();
     match unsupported {
         Some(why) if why.ends_holds() || !drain.has_begun() => Decision::allow(Allowed::Unsupported(why)),
@@ -200,25 +200,26 @@ fn hold_or_release(
     now: Moment,
 ) -> Decision {
     let limit = Duration::from_secs(u64::from(protection.settings.readiness_deadline_seconds));
-    let first = Memory { first: now, last: now.uptime, limit, released: false };
-    let memory = Memory { last: now.uptime, ..drain.memory.unwrap_or(first) };
-    let (hold, record) = (drain.binding_hold(), drain.record);
+    let first = LocalHoldState { first: now, last: now.uptime, limit, released: false };
+    let memory = LocalHoldState { last: now.uptime, ..drain.memory.unwrap_or(first) };
+    let (hold, record) = (drain.effective_hold(), drain.record);
     let release = |reason: Allowed| Decision {
         answer: Answer::Allow(reason),
-        memory: Some(Memory { released: true, ..memory }),
+        memory: Some(LocalHoldState { released: true, ..memory }),
         record: None,
     };
     if let Some(failed) = hold.filter(|hold| hold.status.outcome.is_some_and(Outcome::is_failure)) {
         return release(Allowed::ReleasedUnreplaced(failed.allow_message(drain.abandon_after)));
     }
     let scales = protection.settings.mode == Mode::Scale;
-    let let_go = scales && scale::is_let_go(workload, &victim.uid);
+    let let_go = scales && scale::is_released_by_surge(workload, &victim.uid);
     if memory.released || let_go || hold.is_some_and(|hold| hold.status.phase.is_released()) {
         return release(Allowed::Released);
     }
     let leaving = victim.node.as_deref().and_then(|node| workload.node_removals.get(node));
     let until = leaving.and_then(|leaving| leaving.until());
-    let bounds = Bounds::of(&memory, drain.hold, record.map(|record| (record.requested_at, record.deadline)), until);
+    let bounds =
+        Bounds::earliest(&memory, drain.hold, record.map(|record| (record.requested_at, record.deadline)), until);
     let situation = situation(workload, victim, now.wall);
     // With Scale, several held pods can depend on one surge pod, so only the controller's record can release one.
     if let Situation::Served { by } = situation
@@ -226,19 +227,22 @@ fn hold_or_release(
     {
         return release(Allowed::ReplacementAvailable { replacement: by.name.to_string() });
     }
-    if bounds.passed(&memory, now) {
+    if bounds.is_expired(&memory, now) {
         return release(Allowed::DeadlinePassed);
     }
     let durable = drain.hold.is_some() || record.is_some();
     if !durable && now.uptime.saturating_sub(memory.first.uptime) >= UNRECORDED_GRACE {
         return release(Allowed::NotRecorded);
     }
-    if record.is_some_and(|record| record.second_try && !record.rolled_back) && !scales && situation.is_at_rest() {
+    if record.is_some_and(|record| record.second_try && !record.rolled_back)
+        && !scales
+        && situation.is_newest_revision()
+    {
         return release(Allowed::Reverted);
     }
     let told = if scales {
         let awaited = scale::awaited(workload, victim, now.wall);
-        Held::awaiting_stand_in(workload, victim, &awaited, bounds.deadline, now.wall)
+        Held::awaiting_surge_pod(workload, victim, &awaited, bounds.deadline, now.wall)
     } else {
         Held::new(workload.deployment, victim, &situation, bounds.deadline, now.wall)
     };
@@ -251,7 +255,7 @@ fn hold_or_release(
         victim_node: victim.node.as_deref().unwrap_or_default().to_owned(),
         victim_hash: victim.template_hash.as_deref().unwrap_or_default().to_owned(),
         reason: HoldReason::Handover,
-        workload: WorkloadRef::of(workload.deployment),
+        workload: WorkloadRef::from_view(workload.deployment),
         evictor: request.evictor.to_owned(),
         trigger: HoldTrigger::Eviction,
         requested_at: bounds.requested_at,
@@ -289,8 +293,8 @@ struct Bounds {
 
 impl Bounds {
     /// Combines all sources. `until` is the termination time of the pod's node, if known.
-    fn of(
-        memory: &Memory,
+    fn earliest(
+        memory: &LocalHoldState,
         hold: Option<&HoldView>,
         record: Option<(Timestamp, Timestamp)>,
         until: Option<Timestamp>,
@@ -306,7 +310,7 @@ impl Bounds {
         }
     }
 
-    fn passed(&self, memory: &Memory, now: Moment) -> bool {
+    fn is_expired(&self, memory: &LocalHoldState, now: Moment) -> bool {
         now.wall >= self.deadline || now.uptime.saturating_sub(memory.first.uptime) >= memory.limit
     }
 }

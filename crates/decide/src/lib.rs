@@ -20,6 +20,7 @@ pub mod evictors;
 pub mod handover;
 pub mod hold;
 pub mod lifecycle;
+pub mod node_affinity;
 pub mod node_removal;
 pub mod ownership;
 pub mod policy;
@@ -27,7 +28,6 @@ pub mod policy_status;
 pub mod probe;
 pub mod removers;
 pub mod standby;
-pub mod steer;
 pub mod view;
 
 #[cfg(test)]

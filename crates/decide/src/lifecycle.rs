@@ -55,7 +55,7 @@ pub struct EvictionView {
     /// The state that the evictionrequest-controller assigned to Belay, or `None` if Belay is not a responder.
     pub state: Option<State>,
     /// Belay's last report.
-    pub reported: Reported,
+    pub reported: ResponderStatus,
     /// Whether the `Failed` condition is true: the eviction was canceled, or no responder could evict the pod.
     pub failed: bool,
     /// Whether the `TargetEvicted` condition is true.
@@ -104,7 +104,7 @@ impl State {
 
 /// Belay's entry in an Eviction's `status.responders`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Reported {
+pub struct ResponderStatus {
     /// `startTime`, which the evictionrequest-controller sets when it activates a responder.
     pub started: Option<Timestamp>,
     /// `heartbeatTime`.

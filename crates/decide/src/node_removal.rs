@@ -44,7 +44,7 @@ pub struct NodeRemoval {
 impl NodeRemoval {
     /// Updates the previous state `before` with the current signals. `since` is kept if the softness and notice period
     /// are unchanged, even if the signal is a different one. Otherwise `since` is reset to `now`.
-    pub fn seen(before: Option<&Self>, judged: SignalSummary, now: Timestamp) -> Self {
+    pub fn observe(before: Option<&Self>, judged: SignalSummary, now: Timestamp) -> Self {
         let goes_on = before.filter(|before| before.soft == judged.soft && before.notice == judged.notice);
         let since = goes_on.map_or(now, |before| before.since);
         let SignalSummary { by, soft, notice, deadline, only_cordoned } = judged;
@@ -69,7 +69,7 @@ pub enum SignalKind {
 /// A taint or condition that announces the removal of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Signal {
-    pub place: SignalKind,
+    pub kind: SignalKind,
     /// The taint's key or the condition's type.
     pub key: &'static str,
     /// Display name of the component that sets the signal.
@@ -100,10 +100,10 @@ const AZURE_STOP: SignedDuration = SignedDuration::from_secs(10);
 pub const PREEMPTION_SCHEDULED: &str = "PreemptionScheduled";
 
 const fn taint(key: &'static str, by: &'static str, source: &'static str) -> Signal {
-    Signal { place: SignalKind::Taint, key, by, soft: false, notice: None, source }
+    Signal { kind: SignalKind::Taint, key, by, soft: false, notice: None, source }
 }
 
-const fn within(notice: SignedDuration, signal: Signal) -> Signal {
+const fn with_notice(notice: SignedDuration, signal: Signal) -> Signal {
     Signal { notice: Some(notice), ..signal }
 }
 
@@ -130,11 +130,11 @@ pub const SIGNALS: &[Signal] = &[
             "kubernetes/autoscaler cluster-autoscaler/utils/taints/taints.go, core/scaledown/actuation/softtaint.go",
         )
     },
-    within(AWS_SPOT, taint("aws-node-termination-handler/spot-itn", NTH, NTH_SOURCE)),
+    with_notice(AWS_SPOT, taint("aws-node-termination-handler/spot-itn", NTH, NTH_SOURCE)),
     taint("aws-node-termination-handler/scheduled-maintenance", NTH, NTH_SOURCE),
     taint("aws-node-termination-handler/asg-lifecycle-termination", NTH, NTH_SOURCE),
     taint("aws-node-termination-handler/rebalance-recommendation", NTH, NTH_SOURCE),
-    within(
+    with_notice(
         GOOGLE_SPOT,
         taint(
             "cloud.google.com/impending-node-termination",
@@ -145,14 +145,14 @@ pub const SIGNALS: &[Signal] = &[
     taint("remediator.kubernetes.azure.com/unschedulable", "AKS", "AKS documentation, node-auto-drain"),
     // The older name of the previous taint.
     taint("remediator.aks.microsoft.com/unschedulable", "AKS", "Azure/AKS CHANGELOG.md"),
-    within(
+    with_notice(
         AZURE_SPOT,
         Signal {
-            place: SignalKind::Condition,
+            kind: SignalKind::Condition,
             ..taint(PREEMPTION_SCHEDULED, "AKS", "Azure/karpenter-provider-azure pkg/controllers/node/interruption")
         },
     ),
-    within(AZURE_SPOT, taint("aks-node-termination-handler/preempt", AKS_NTH, AKS_NTH_SOURCE)),
+    with_notice(AZURE_SPOT, taint("aks-node-termination-handler/preempt", AKS_NTH, AKS_NTH_SOURCE)),
     taint("aks-node-termination-handler/terminate", AKS_NTH, AKS_NTH_SOURCE),
     taint("aks-node-termination-handler/redeploy", AKS_NTH, AKS_NTH_SOURCE),
     taint("aks-node-termination-handler/reboot", AKS_NTH, AKS_NTH_SOURCE),
@@ -191,7 +191,7 @@ pub struct SignalSummary {
 
 impl Signal {
     /// Evaluates this signal for a node that has it.
-    fn on(&self, node: &NodeView) -> SignalSummary {
+    fn evaluate(&self, node: &NodeView) -> SignalSummary {
         let judged =
             SignalSummary { by: self.by.into(), soft: self.soft, notice: self.notice, ..SignalSummary::default() };
         match node.preemption.filter(|_| self.key == PREEMPTION_SCHEDULED) {
@@ -218,18 +218,18 @@ pub fn evaluate_signals(node: &NodeView, signals: &Signals) -> Option<SignalSumm
     let conditions = signals.conditions.iter().filter(|kind| has_condition(kind));
     let conditions =
         conditions.map(|kind| SignalSummary { by: format!("condition {kind}").into(), ..SignalSummary::default() });
-    let replaced = |signal: &Signal| match signal.place {
+    let replaced = |signal: &Signal| match signal.kind {
         SignalKind::Taint => signals.taints.iter().any(|(key, _)| key == signal.key),
         SignalKind::Condition => signals.conditions.iter().any(|kind| kind == signal.key),
     };
     let known = SIGNALS
         .iter()
-        .filter(|signal| match signal.place {
+        .filter(|signal| match signal.kind {
             SignalKind::Taint => has_taint(signal.key),
             SignalKind::Condition => has_condition(signal.key),
         })
         .filter(|signal| !replaced(signal))
-        .map(|signal| signal.on(node));
+        .map(|signal| signal.evaluate(node));
     let others = taints.chain(conditions).chain(known);
     let only_cordoned = others.clone().all(|judged| judged.soft);
     let cordon =

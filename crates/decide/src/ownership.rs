@@ -23,10 +23,10 @@ pub const MANAGED_ANNOTATION: &str = "belay.dev/managed";
 const LABEL_PREFIX: &str = "label:";
 
 /// Number of removals within [`REMOVAL_WINDOW`] at which Belay gives a key up.
-const REMOVALS: usize = 3;
+const REMOVAL_LIMIT: usize = 3;
 
 /// The window for [`REMOVAL_LIMIT`].
-const REMOVED_WITHIN: SignedDuration = SignedDuration::from_hours(1);
+const REMOVAL_WINDOW: SignedDuration = SignedDuration::from_hours(1);
 
 /// A label or annotation key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -149,13 +149,13 @@ pub fn holder(record: &Record, key: &Key, present: Option<&str>) -> Holder {
 /// more attempts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Removals {
-    found: BTreeMap<Key, Vec<Found>>,
+    found: BTreeMap<Key, Vec<Removal>>,
     version: Box<str>,
 }
 
 /// The time and resource version at which a key was observed removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Found {
+struct Removal {
     at: Timestamp,
     version: Box<str>,
 }
@@ -169,9 +169,9 @@ impl Removals {
 
     fn add(&mut self, key: &Key, now: Timestamp) -> usize {
         let found = self.found.entry(key.clone()).or_default();
-        found.retain(|removal| now.duration_since(removal.at) < REMOVED_WITHIN);
+        found.retain(|removal| now.duration_since(removal.at) < REMOVAL_WINDOW);
         if found.last().is_none_or(|last| last.version != self.version) {
-            found.push(Found { at: now, version: self.version.clone() });
+            found.push(Removal { at: now, version: self.version.clone() });
         }
         found.len()
     }
@@ -221,7 +221,7 @@ pub fn reconcile(
                 outcome.record.0.remove(key);
             }
             (Holder::Belay, None, Some(value)) => {
-                if removals.add(key, now) >= REMOVALS {
+                if removals.add(key, now) >= REMOVAL_LIMIT {
                     outcome.record.0.insert(key.clone(), None);
                     outcome.yielded.insert(key.clone());
                 } else {
@@ -244,7 +244,7 @@ pub fn reconcile(
 }
 
 /// Returns the changes that remove every key that still has the value Belay wrote.
-pub fn release(record: &Record, present: &BTreeMap<Key, String>) -> BTreeMap<Key, Option<String>> {
+pub fn remove_owned(record: &Record, present: &BTreeMap<Key, String>) -> BTreeMap<Key, Option<String>> {
     let ours = record.keys().filter(|key| {
         let present = present.get(*key).map(String::as_str);
         present.is_some() && holder(record, key, present) == Holder::Belay
@@ -255,7 +255,7 @@ pub fn release(record: &Record, present: &BTreeMap<Key, String>) -> BTreeMap<Key
 impl Outcome {
     /// Returns one patch with both the changes and the updated record, for a pod whose record was `before`. Writing one
     /// without the other would lose track of who owns a value.
-    pub fn write_of_pod(&self, before: &Record) -> BTreeMap<Key, Option<String>> {
+    pub fn to_patch(&self, before: &Record) -> BTreeMap<Key, Option<String>> {
         let record = (self.record != *before).then(|| (Key::annotation(MANAGED_ANNOTATION), self.record.render()));
         self.changes.clone().into_iter().chain(record).collect()
     }

@@ -139,7 +139,7 @@ pub struct Protection {
 
 /// Returns the policy that applies among those that select a Deployment. `targetRef` takes precedence over a selector,
 /// then the oldest policy wins, then the first by name. Every replica therefore chooses the same policy.
-pub fn governing<'a>(policies: &[&'a PolicyView]) -> Option<&'a PolicyView> {
+pub fn effective_policy<'a>(policies: &[&'a PolicyView]) -> Option<&'a PolicyView> {
     policies.iter().min_by_key(|policy| (!policy.by_name, policy.created, policy.name.as_str())).copied()
 }
 
@@ -156,7 +156,7 @@ pub fn protection(
     let mode = annotation.and_then(Mode::parse);
     let scale_disabled = default.settings.scale_disabled;
     let settings = |of: &Settings| Settings { mode: mode.unwrap_or(of.mode), scale_disabled, ..of.clone() };
-    if let Some(policy) = governing(policies) {
+    if let Some(policy) = effective_policy(policies) {
         let source = Source::Policy(policy.name.clone());
         return Some(Protection { source, settings: settings(&policy.settings) });
     }
@@ -175,9 +175,9 @@ fn is_off(annotation: &str) -> bool {
 /// Returns an error message if the workload's handover annotation has an invalid value.
 pub fn annotation_error(deployment: &DeploymentView) -> Option<String> {
     /// Enough characters to identify the value while keeping the Event short.
-    const SHOWN: usize = 40;
+    const MAX_VALUE_CHARS: usize = 40;
     let value = deployment.handover.as_deref().filter(|value| !is_off(value) && Mode::parse(value.trim()).is_none())?;
-    let value: String = value.chars().take(SHOWN).collect();
+    let value: String = value.chars().take(MAX_VALUE_CHARS).collect();
     Some(format!(
         "invalid annotation {HANDOVER_ANNOTATION}: {value:?} on {} is ignored; must be Restart, Scale or Off",
         deployment.title()
@@ -185,7 +185,7 @@ pub fn annotation_error(deployment: &DeploymentView) -> Option<String> {
 }
 
 /// Returns an error message if a StatefulSet opts in with the handover annotation.
-pub fn opted_in_stateful_set(name: &str, annotation: &str) -> Option<String> {
+pub fn stateful_set_annotation_error(name: &str, annotation: &str) -> Option<String> {
     (!is_off(annotation)).then(|| {
         format!(
             "StatefulSet {name} has {HANDOVER_ANNOTATION}, but handovers do not support StatefulSets: a replacement \
@@ -270,7 +270,8 @@ impl Unsupported {
                  evictionHold.scale.enabled); set handover: Restart for one replica, or use a PodDisruptionBudget"
                 .to_owned(),
             Self::RolloutNeedsScale => {
-                "a restart would run all steps of the Argo Rollout; set handover: Scale in its HandoverPolicy".to_owned()
+                "a restart would run all steps of the Argo Rollout; set handover: Scale in its HandoverPolicy"
+                    .to_owned()
             }
             Self::RolloutInProgress => "the Argo Rollout is between two revisions and could add the surge pod to \
                  either; promote it or return to the stable revision to restore protection"
@@ -333,7 +334,7 @@ fn supports_restart(deployment: &DeploymentView, autoscaler: Option<&AutoscalerV
     if deployment.paused {
         return Err(Unsupported::Paused);
     }
-    if deployment.strategy.max_missing(replicas).is_some_and(|missing| missing > 0) {
+    if deployment.strategy.max_unavailable_pods(replicas).is_some_and(|missing| missing > 0) {
         return Err(Unsupported::LossyStrategy);
     }
     Ok(())

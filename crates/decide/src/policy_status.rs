@@ -38,7 +38,7 @@ use crate::view::hold::{HoldView, Outcome};
 use crate::view::{AutoscalerView, DeploymentView, Strategy};
 
 /// Maximum number of Deployments that a message lists. The rest are counted.
-const NAMED: usize = 5;
+const MAX_LISTED: usize = 5;
 
 /// A status condition without its timestamps.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,10 +96,10 @@ impl Target<'_> {
 
     /// Describes how many pods can be unavailable in a rollout, for example `web (1 of 4)`. Returns `None` if none can
     /// be, or if the strategy is Recreate. Uses the autoscaler's maximum, so that scaling does not cause status writes.
-    fn loss(&self) -> Option<String> {
+    fn describe_max_unavailable(&self) -> Option<String> {
         let own = self.deployment.surge.as_ref().map_or(self.deployment.replicas, |surge| surge.base);
         let replicas = self.autoscaler.map_or(own, |autoscaler| autoscaler.maximum).max(1);
-        let missing = self.deployment.strategy.max_missing(replicas)?;
+        let missing = self.deployment.strategy.max_unavailable_pods(replicas)?;
         (missing > 0).then(|| format!("{} ({} of {replicas})", self.deployment.name, missing.min(replicas)))
     }
 }
@@ -114,7 +114,7 @@ pub fn conditions(
     excluded: bool,
     targets: &[Target<'_>],
 ) -> [Condition; 3] {
-    let [supported, strategy, mut protected] = by_targets(policy, invalid, targets);
+    let [supported, strategy, mut protected] = target_conditions(policy, invalid, targets);
     if excluded {
         // This takes precedence over all other reasons.
         protected = Condition {
@@ -131,7 +131,7 @@ pub fn conditions(
     [supported, strategy, protected]
 }
 
-fn by_targets(policy: &PolicyView, invalid: Option<&str>, targets: &[Target<'_>]) -> [Condition; 3] {
+fn target_conditions(policy: &PolicyView, invalid: Option<&str>, targets: &[Target<'_>]) -> [Condition; 3] {
     let unknown = |kind: &'static str, reason: &'static str, message: &str| Condition {
         kind,
         status: None,
@@ -161,11 +161,11 @@ fn by_targets(policy: &PolicyView, invalid: Option<&str>, targets: &[Target<'_>]
             refuse("Protected"),
         ];
     }
-    [supported(policy, targets), strategy(policy, targets), protected(policy, targets)]
+    [supported_condition(policy, targets), strategy_condition(policy, targets), protected_condition(policy, targets)]
 }
 
 /// Computes `TargetSupported`. `LossyStrategy` is reported in `ZeroDowntimeUpdateStrategy` instead.
-fn supported(policy: &PolicyView, targets: &[Target<'_>]) -> Condition {
+fn supported_condition(policy: &PolicyView, targets: &[Target<'_>]) -> Condition {
     let kind = "TargetSupported";
     let failing: Vec<_> = targets
         .iter()
@@ -185,9 +185,9 @@ fn supported(policy: &PolicyView, targets: &[Target<'_>]) -> Condition {
 }
 
 /// Computes `ZeroDowntimeUpdateStrategy`: whether rollouts keep each pod until its replacement is available.
-fn strategy(policy: &PolicyView, targets: &[Target<'_>]) -> Condition {
+fn strategy_condition(policy: &PolicyView, targets: &[Target<'_>]) -> Condition {
     let kind = "ZeroDowntimeUpdateStrategy";
-    let lossy: Vec<_> = targets.iter().filter_map(Target::loss).collect();
+    let lossy: Vec<_> = targets.iter().filter_map(Target::describe_max_unavailable).collect();
     if !lossy.is_empty() {
         let by_restart = targets.iter().any(|target| target.settings(policy).mode == Mode::Restart);
         let handovers =
@@ -195,7 +195,7 @@ fn strategy(policy: &PolicyView, targets: &[Target<'_>]) -> Condition {
         let message = format!(
             "rollouts can delete pods before their replacements are available: {}{handovers}; \
              set maxUnavailable: 0 and maxSurge: 1",
-            shown(&lossy)
+            join_truncated(&lossy)
         );
         return Condition { kind, status: Some(false), reason: "LossyStrategy", message };
     }
@@ -220,7 +220,7 @@ fn strategy(policy: &PolicyView, targets: &[Target<'_>]) -> Condition {
     Condition { kind, status: Some(true), reason: "SurgingStrategy", message }
 }
 
-fn protected(policy: &PolicyView, targets: &[Target<'_>]) -> Condition {
+fn protected_condition(policy: &PolicyView, targets: &[Target<'_>]) -> Condition {
     let kind = "Protected";
     let refuse = |reason, message| Condition { kind, status: Some(false), reason, message };
     for target in targets {
@@ -251,13 +251,15 @@ fn protected(policy: &PolicyView, targets: &[Target<'_>]) -> Condition {
             names(of_mode(Mode::Restart))
         )
     });
-    let surges: Vec<_> = of_mode(Mode::Scale).map(|target| surge(target, target.settings(policy))).collect();
+    let surges: Vec<_> = of_mode(Mode::Scale).map(|target| describe_surge(target, target.settings(policy))).collect();
     let by_scale = (!surges.is_empty())
-        .then(|| format!("evictions of {} wait until a surge pod is available", shown(&surges)));
+        .then(|| format!("evictions of {} wait until a surge pod is available", join_truncated(&surges)));
     let both: Vec<_> = by_restart.into_iter().chain(by_scale).collect();
     let by_itself = match policy.settings.trigger {
         Trigger::OnEviction => "",
-        Trigger::OnNodeRemoval => "; Belay also replaces a pod without an eviction when its node is about to be removed",
+        Trigger::OnNodeRemoval => {
+            "; Belay also replaces a pod without an eviction when its node is about to be removed"
+        }
     };
     let promise = format!(
         "{}, for at most {}s per drain{by_itself}",
@@ -271,14 +273,14 @@ fn protected(policy: &PolicyView, targets: &[Target<'_>]) -> Condition {
             target.abandon_after
         )
     });
-    let caveats = targets.iter().flat_map(Target::caveats).take(NAMED);
+    let caveats = targets.iter().flat_map(Target::caveats).take(MAX_LISTED);
     let message = std::iter::once(promise).chain(caveats).chain(rarely).collect::<Vec<_>>().join("; ");
     Condition { kind, status: Some(true), reason: "Protected", message }
 }
 
 /// Describes a workload's surge, for example `web (3 replicas, 4 during a handover)`. Omits the replica count if an
 /// autoscaler controls it, because it changes frequently.
-fn surge(target: &Target<'_>, settings: &Settings) -> String {
+fn describe_surge(target: &Target<'_>, settings: &Settings) -> String {
     let (deployment, more) = (target.deployment, settings.surge_replicas);
     match target.autoscaler {
         None => {
@@ -297,12 +299,12 @@ fn surge(target: &Target<'_>, settings: &Settings) -> String {
 
 fn names<'a>(targets: impl Iterator<Item = &'a Target<'a>>) -> String {
     let all: Vec<_> = targets.map(|target| target.deployment.name.clone()).collect();
-    shown(&all)
+    join_truncated(&all)
 }
 
-fn shown(all: &[String]) -> String {
-    let shown = all.iter().take(NAMED).map(String::as_str).collect::<Vec<_>>().join(", ");
-    match all.len().checked_sub(NAMED) {
+fn join_truncated(all: &[String]) -> String {
+    let shown = all.iter().take(MAX_LISTED).map(String::as_str).collect::<Vec<_>>().join(", ");
+    match all.len().checked_sub(MAX_LISTED) {
         Some(more) if more > 0 => format!("{shown} and {more} more"),
         _ => shown,
     }

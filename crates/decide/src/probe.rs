@@ -30,19 +30,19 @@ pub const POD: &str = "belay-canary";
 
 /// Long enough for 64 random bits, and short enough that the warning is never truncated. If there are many warnings,
 /// the API server truncates each to 256 characters (k8s.io/apiserver/pkg/endpoints/filters/warning.go).
-const LONGEST_NONCE: usize = 40;
+const MAX_NONCE_LEN: usize = 40;
 
 /// Consecutive failures before reporting. One is expected after a replica stops, until its endpoint is removed.
 const FAILURE_THRESHOLD: u32 = 2;
 
 /// Returns the warning with which a replica responds to a probe, or `None` if `nonce` is malformed.
 pub fn echo(nonce: &str, replica: &str) -> Option<String> {
-    let is_nonce = (1..=LONGEST_NONCE).contains(&nonce.len()) && nonce.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    let is_nonce = (1..=MAX_NONCE_LEN).contains(&nonce.len()) && nonce.bytes().all(|byte| byte.is_ascii_alphanumeric());
     is_nonce.then(|| format!("belay: probe {nonce} reached {replica}"))
 }
 
 /// Returns the replica's name, if `warning` is the response to the probe with this nonce.
-fn echoed<'a>(warning: &'a str, nonce: &str) -> Option<&'a str> {
+fn parse_echo<'a>(warning: &'a str, nonce: &str) -> Option<&'a str> {
     warning.strip_prefix("belay: probe ")?.strip_prefix(nonce)?.strip_prefix(" reached ")
 }
 
@@ -74,10 +74,7 @@ pub enum NotReachedReason {
     /// The ValidatingWebhookConfiguration has no canary entry, which receives the probe.
     NoCanaryEntry,
     /// The eviction entry points to a different Service or port than the canary entry, or to the wrong path.
-    LeadsElsewhere {
-        to: String,
-        expected: String,
-    },
+    LeadsElsewhere { to: String, expected: String },
     /// The `caBundle` of the entries is still empty.
     NoAuthority,
     /// The eviction entry and the canary entry have different `caBundle` values.
@@ -156,7 +153,7 @@ impl fmt::Display for NotReachedReason {
 
 impl Entries {
     /// Returns why evictions would not reach the server that the canary points to, if there is a reason.
-    fn miss(&self) -> Option<NotReachedReason> {
+    fn misconfiguration(&self) -> Option<NotReachedReason> {
         let Some(canary) = &self.canary else { return Some(NotReachedReason::NoCanaryEntry) };
         let Some(eviction) = &self.eviction else { return Some(NotReachedReason::NoEvictionEntry) };
         let to = format!("{}{}", eviction.server, eviction.path);
@@ -181,7 +178,7 @@ pub struct Reply {
     /// The message of the `Status`. Empty if there is none.
     pub message: String,
     /// The plural resource name from a NotFound response. Empty for other responses.
-    pub missing: String,
+    pub missing_resource: String,
 }
 
 // Listed in docs/reference/reasons.md as: Probe results
@@ -198,13 +195,9 @@ pub enum Verdict {
     NotReached(NotReachedReason),
     /// The API server rejected the probe, because a permission is missing or another admission policy denied it.
     /// `belay_probe_reached` is absent.
-    Refused {
-        message: String,
-    },
+    Refused { message: String },
     /// The API server is unreachable, failing, or throttling requests. `belay_probe_reached` is absent.
-    Unreachable {
-        message: String,
-    },
+    Unreachable { message: String },
 }
 
 impl Verdict {
@@ -228,8 +221,8 @@ impl Verdict {
     }
 
     /// Interprets the response to the probe with this nonce.
-    pub fn of_reply(reply: &Reply, nonce: &str) -> Self {
-        if let Some(replica) = reply.warnings.iter().find_map(|warning| echoed(warning, nonce)) {
+    pub fn from_reply(reply: &Reply, nonce: &str) -> Self {
+        if let Some(replica) = reply.warnings.iter().find_map(|warning| parse_echo(warning, nonce)) {
             return Self::Reached { replica: replica.to_owned() };
         }
         if let Some(warning) = reply.warnings.iter().find(|warning| warning.starts_with("belay: ")) {
@@ -239,14 +232,14 @@ impl Verdict {
         match reply.code {
             200..300 => Self::NotReached(NotReachedReason::Silent),
             // A missing pod means that admission was passed. Any other missing object is looked up before admission.
-            404 if reply.missing == "pods" => Self::NotReached(NotReachedReason::Silent),
+            404 if reply.missing_resource == "pods" => Self::NotReached(NotReachedReason::Silent),
             429 | 500.. => Self::Unreachable { message: message() },
             _ => Self::Refused { message: message() },
         }
     }
 
     /// Returns a verdict if a request would be pointless, because there is no canary entry for the API server to call.
-    pub fn without_asking(entries: &Entries) -> Option<Self> {
+    pub fn from_entries(entries: &Entries) -> Option<Self> {
         entries.canary.is_none().then_some(Self::NotReached(NotReachedReason::NoCanaryEntry))
     }
 
@@ -255,7 +248,7 @@ impl Verdict {
     pub fn for_evictions(self, entries: &Entries) -> Self {
         match self {
             Self::Reached { .. } | Self::NotReached(NotReachedReason::Silent) => {
-                entries.miss().map_or(self, Self::NotReached)
+                entries.misconfiguration().map_or(self, Self::NotReached)
             }
             other => other,
         }
@@ -275,9 +268,9 @@ impl fmt::Display for Verdict {
 
 /// The state kept between probes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Memory {
+pub struct ProbeHistory {
     misses: u32,
-    unasked: u32,
+    inconclusive: u32,
     last_reported: LastReported,
 }
 
@@ -298,25 +291,25 @@ pub enum Transition {
     /// The API server does not reach the webhook.
     Lost,
     /// The API server reaches the webhook again.
-    Back,
+    Recovered,
     /// The probe cannot be performed.
     Unknown,
 }
 
-impl Memory {
+impl ProbeHistory {
     /// Records a verdict, and returns the change to report, if any. A single failure is not reported.
     pub fn observe(&mut self, verdict: &Verdict) -> Option<Transition> {
-        (self.misses, self.unasked) = match verdict.is_reached() {
+        (self.misses, self.inconclusive) = match verdict.is_reached() {
             Some(true) => (0, 0),
             Some(false) => (self.misses.saturating_add(1), 0),
-            None => (self.misses, self.unasked.saturating_add(1)),
+            None => (self.misses, self.inconclusive.saturating_add(1)),
         };
         let (last_reported, news) = if self.misses >= FAILURE_THRESHOLD {
             (LastReported::NotReached, Transition::Lost)
-        } else if self.unasked >= FAILURE_THRESHOLD {
+        } else if self.inconclusive >= FAILURE_THRESHOLD {
             (LastReported::Unknown, Transition::Unknown)
         } else if verdict.is_reached() == Some(true) {
-            (LastReported::Nothing, Transition::Back)
+            (LastReported::Nothing, Transition::Recovered)
         } else {
             return None;
         };

@@ -19,7 +19,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::evictors::Evictor;
-pub use cluster_autoscaler::looks_for_controller;
+pub use cluster_autoscaler::controller_lookup_group;
 pub use stay::{Stay, must_stay};
 
 /// The properties of a pod that the predictions use.
@@ -145,7 +145,7 @@ impl PodFacts<'_> {
     }
 
     /// Returns the reason why no tool can remove the pod, if there is one.
-    fn out_of_reach(&self) -> Option<&'static str> {
+    fn ignored_reason(&self) -> Option<&'static str> {
         if self.is_mirror {
             Some("the pod is a static pod, which only the node's kubelet can remove")
         } else if self.overdue_at.is_some() {
@@ -175,8 +175,8 @@ impl Draft {
                 format!(
                     "Belay denies the eviction; {} {}: {}",
                     evictor.name,
-                    evictor.patience(),
-                    evictor.when_refused
+                    evictor.describe_timeout(),
+                    evictor.when_denied
                 ),
             )
         } else {
@@ -184,17 +184,17 @@ impl Draft {
         }
     }
 
-    fn first(mut self, reason: impl Into<String>) -> Self {
+    fn prepend_reason(mut self, reason: impl Into<String>) -> Self {
         self.reasons.insert(0, reason.into());
         self
     }
 
-    fn and(mut self, reason: impl Into<String>) -> Self {
+    fn append_reason(mut self, reason: impl Into<String>) -> Self {
         self.reasons.push(reason.into());
         self
     }
 
-    fn by(self, remover: &'static str) -> Prediction {
+    fn into_prediction(self, remover: &'static str) -> Prediction {
         Prediction { remover, verdict: self.verdict, because: self.reasons.join("; ") }
     }
 }

@@ -34,10 +34,10 @@ pub fn assign<'a>(replicas: impl Iterator<Item = &'a Replica>) -> Vec<Action> {
     for replica in replicas.filter(|replica| replica.active) {
         revisions.entry(&replica.revision).or_default().push(replica);
     }
-    revisions.into_values().flat_map(part).collect()
+    revisions.into_values().flat_map(assign_revision).collect()
 }
 
-fn part(mut replicas: Vec<&Replica>) -> Vec<Action> {
+fn assign_revision(mut replicas: Vec<&Replica>) -> Vec<Action> {
     replicas.sort_by_key(|replica| &replica.pod.name);
     let is_in = |replica: &Replica, group| replica.group.as_deref() == Some(group);
     let mut sizes = GROUPS.map(|group| (replicas.iter().filter(|replica| is_in(replica, group)).count(), group));

@@ -68,7 +68,7 @@ pub(crate) fn replica_set(hash: &str, revision: u64, slot: Option<&str>) -> Repl
         slot: slot.map(Into::into),
         resource_version: "1".into(),
         replicas: 1,
-        release: 0,
+        template_fingerprint: 0,
         failure: None,
     }
 }
@@ -182,13 +182,13 @@ impl Scene {
     }
 
     /// The webhook has held and recorded the eviction. The controller has not reconciled it yet.
-    pub(crate) fn asked() -> Self {
+    pub(crate) fn requested() -> Self {
         Self { holds: vec![hold(VICTIM, OLD)], ..Self::quiet() }
     }
 
     /// The restart has been written, but the Deployment controller has not observed it yet.
     pub(crate) fn restarted() -> Self {
-        let mut scene = Self::asked();
+        let mut scene = Self::requested();
         scene.deployment.slot = Some("a".into());
         scene.deployment.generation = 2;
         scene.deployment.records = vec![record()];
@@ -307,7 +307,7 @@ pub(crate) fn record() -> HandoverRecord {
 }
 
 /// Renders a plan as one string per action, for comparison in table tests.
-pub(crate) fn in_words(plan: &Plan) -> Vec<Vec<String>> {
+pub(crate) fn describe_plan(plan: &Plan) -> Vec<Vec<String>> {
     let words = |action: &Action| match action {
         Action::UpdateHold { hold, status } => format!("{}: {} {}", hold.name, status.phase.as_str(), status.reason),
         Action::DeleteHold { hold } => format!("{}: delete", hold.name),
@@ -323,7 +323,7 @@ pub(crate) fn in_words(plan: &Plan) -> Vec<Vec<String>> {
             number.map_or_else(|| "default".to_owned(), |number| number.to_string()),
             if record.is_some() { "record" } else { "no record" }
         ),
-        Action::NoteSurge { scaler_kind, record, .. } => {
+        Action::UpdateSurgeRecord { scaler_kind, record, .. } => {
             format!("{}: {}", scaler_kind.kind(), if record.is_some() { "record" } else { "no record" })
         }
         Action::Scale { deployment, replicas, .. } => format!("{}: scale to {replicas}", deployment.name),
@@ -331,7 +331,7 @@ pub(crate) fn in_words(plan: &Plan) -> Vec<Vec<String>> {
         Action::CopySurge { record, .. } => if record.is_some() { "copy" } else { "no copy" }.to_owned(),
         Action::PatchPod { pod, .. } => format!("{}: patch", pod.name),
         Action::DeleteOwner { kind, owner } => format!("{kind} {}: delete", owner.name),
-        Action::NoteRequest { hold, .. } => format!("{}: asked for", hold.name),
+        Action::RecordRequest { hold, .. } => format!("{}: asked for", hold.name),
         Action::Respond { eviction, report } => {
             let word = if report.completed.is_some() { "completed" } else { "heartbeat" };
             format!("{}: {word}: {}", eviction.name, report.message)
@@ -358,10 +358,10 @@ pub(crate) fn decide_eviction(
     request: &crate::hold::Request<'_>,
     rules: &crate::hold::Rules,
     facts: &crate::hold::Facts<'_>,
-    memory: Option<&crate::drain::Memory>,
+    memory: Option<&crate::drain::LocalHoldState>,
     now: crate::drain::Moment,
 ) -> crate::hold::Decision {
     let decision = crate::hold::decide(request, rules, facts, memory, now);
-    let verdict = crate::eviction::decide(crate::eviction::ByRule::NoRule, || Some(decision.clone()));
+    let verdict = crate::eviction::decide(crate::eviction::BusyRuleResult::NoRule, || Some(decision.clone()));
     crate::hold::Decision { answer: verdict.answer_to(request, None).expect("a policy was evaluated"), ..decision }
 }

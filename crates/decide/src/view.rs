@@ -89,7 +89,7 @@ pub struct ReplicaSetView {
     /// `spec.replicas`.
     pub replicas: i32,
     /// Hash of the pod template without the restart slot and template hash label. A restart does not change it.
-    pub release: u64,
+    pub template_fingerprint: u64,
     /// Why the API server rejects the ReplicaSet's pods (condition `ReplicaFailure`), such as a quota or admission policy.
     pub failure: Option<Box<str>>,
 }
@@ -105,7 +105,7 @@ pub enum WorkloadKind {
 
 impl WorkloadKind {
     /// Converts a `kind`. Anything other than `Rollout` is treated as a Deployment.
-    pub fn of(kind: &str) -> Self {
+    pub fn from_kind(kind: &str) -> Self {
         if kind == Self::Rollout.as_str() { Self::Rollout } else { Self::Deployment }
     }
 
@@ -300,7 +300,7 @@ impl Strategy {
     ///
     /// `maxSurge` rounds up and `maxUnavailable` rounds down. If both are zero, one pod can be unavailable so that the
     /// rollout can progress (`pkg/controller/deployment/util`, `ResolveFenceposts`).
-    pub fn max_missing(self, replicas: i32) -> Option<i32> {
+    pub fn max_unavailable_pods(self, replicas: i32) -> Option<i32> {
         match self {
             Self::Recreate => None,
             Self::RollingUpdate { max_surge, max_unavailable } => {

@@ -6,10 +6,12 @@ use std::collections::HashMap;
 use belay_simulate::fit::{Because, FitReport, FreshNodes, PodFit};
 
 use crate::page::{HumanReadable, Page, Row, Tone};
-use crate::words::{self, ROWS, counted, few, first_of, grouped, more, without_name};
+use crate::words::{
+    self, MAX_ROWS, abbreviated_list, counted, first_and_count, grouped, without_name, write_omitted_count,
+};
 
 /// The maximum number of pod groups whose reasons are shown. Each group takes several lines.
-const GROUPS: usize = 8;
+const MAX_GROUPS: usize = 8;
 
 /// The pool of each new node, keyed by the node's name in `on`.
 type Pools<'a> = HashMap<&'a str, &'a str>;
@@ -27,7 +29,7 @@ impl HumanReadable for FitReport {
         reasons(page, "Cannot schedule", &left, is_alone, |pod| &pod.because);
         fresh_nodes(page, &self.fresh_nodes);
         if !is_alone {
-            places(page, &placed, &pools);
+            placements(page, &placed, &pools);
         }
         reasons(page, "Existing nodes reject", &placed, is_alone, |pod| &pod.pending_because);
         words::unpredictable(page, &self.unpredictable);
@@ -87,26 +89,26 @@ fn reasons(page: &mut Page, title: &str, pods: &[&PodFit], is_alone: bool, of: f
     };
     let mut groups = grouped(pods.iter().copied().filter(|pod| !pod.fits || !of(pod).is_empty()), alike);
     groups.sort_by_key(|(_, group)| Reverse(group.len()));
-    for (_, group) in groups.iter().take(GROUPS) {
+    for (_, group) in groups.iter().take(MAX_GROUPS) {
         let Some(first) = group.first() else { continue };
         page.gap();
-        let whom = if is_alone { "the pod".to_owned() } else { first_of(&first.pod, group.len()) };
+        let whom = if is_alone { "the pod".to_owned() } else { first_and_count(&first.pod, group.len()) };
         page.heading(&format!("{title} {whom}"), "");
         let rows = of(first).iter().map(|one| {
             let nodes = match (&one.node_pool, one.nodes, &one.example) {
                 (Some(pool), ..) => format!("new nodes in {pool}"),
-                (None, Some(count), Some(example)) => first_of(example, count),
+                (None, Some(count), Some(example)) => first_and_count(example, count),
                 (None, Some(count), None) => count.to_string(),
                 (None, None, _) => "all".to_owned(),
             };
-            Row::of([one.reason.as_str(), &nodes]).note(&one.message)
+            Row::new([one.reason.as_str(), &nodes]).note(&one.message)
         });
         page.table(&["REASON", "NODES"], "MESSAGE", &rows.collect::<Vec<_>>());
         if of(first).is_empty() {
             page.line(2, "The input has no nodes, and no pool that is known to launch a suitable node.");
         }
     }
-    let left_out: usize = groups.iter().skip(GROUPS).map(|(_, group)| group.len()).sum();
+    let left_out: usize = groups.iter().skip(MAX_GROUPS).map(|(_, group)| group.len()).sum();
     if left_out > 0 {
         page.gap();
         page.heading(&format!("{title} {}", counted(left_out, "more pod")), " (see -o json)");
@@ -121,26 +123,26 @@ fn fresh_nodes(page: &mut Page, all: &[FreshNodes]) {
     page.heading("New nodes", "");
     let listed = |names: &[String]| match names {
         [] => "-".to_owned(),
-        _ => few(names.iter().map(String::as_str).collect()),
+        _ => abbreviated_list(names.iter().map(String::as_str).collect()),
     };
     let rows = all.iter().map(|fresh| {
-        Row::of([fresh.node_pool.clone(), fresh.count.to_string(), listed(&fresh.zones)])
+        Row::new([fresh.node_pool.clone(), fresh.count.to_string(), listed(&fresh.zones)])
             .note(listed(&fresh.instance_types))
     });
     page.table(&["POOL", "NODES", "ZONES"], "INSTANCE TYPES", &rows.collect::<Vec<_>>());
 }
 
 /// Writes each pod's node, or one row per workload if there are many pods.
-fn places(page: &mut Page, pods: &[&PodFit], pools: &Pools<'_>) {
+fn placements(page: &mut Page, pods: &[&PodFit], pools: &Pools<'_>) {
     if pods.is_empty() {
         return;
     }
     page.gap();
     page.heading("Placements", "");
-    if pods.len() <= ROWS {
+    if pods.len() <= MAX_ROWS {
         let rows = pods.iter().map(|pod| {
             let on = format!("{}{}", pod.on.as_deref().unwrap_or("-"), if pod.bound { " (bound)" } else { "" });
-            Row::of([&pod.pod, &on]).note(words::devices(&pod.devices))
+            Row::new([&pod.pod, &on]).note(words::devices(&pod.devices))
         });
         let has_devices = pods.iter().any(|pod| !pod.devices.is_empty());
         page.table(&["POD", "NODE"], if has_devices { "DEVICES" } else { "" }, &rows.collect::<Vec<_>>());
@@ -148,17 +150,17 @@ fn places(page: &mut Page, pods: &[&PodFit], pools: &Pools<'_>) {
     }
     let mut groups = grouped(pods.iter().copied(), |pod| (workload(&pod.pod), pool_of(pod, pools)));
     groups.sort_by_key(|(_, group)| Reverse(group.len()));
-    let rows = groups.iter().take(ROWS).filter_map(|((_, pool), group)| {
+    let rows = groups.iter().take(MAX_ROWS).filter_map(|((_, pool), group)| {
         let first = group.first()?;
         let nodes = grouped(group, |pod| &pod.on).len();
         let on = match pool {
             Some(pool) => format!("{} in {pool}", counted(nodes, "new node")),
-            None => first_of(first.on.as_deref()?, nodes),
+            None => first_and_count(first.on.as_deref()?, nodes),
         };
-        Some(Row::of([first_of(&first.pod, group.len()), on]))
+        Some(Row::new([first_and_count(&first.pod, group.len()), on]))
     });
     page.table(&["PODS", "NODES"], "", &rows.collect::<Vec<_>>());
-    more(page, groups.iter().skip(ROWS).map(|(_, group)| group.len()).sum(), "pod");
+    write_omitted_count(page, groups.iter().skip(MAX_ROWS).map(|(_, group)| group.len()).sum(), "pod");
 }
 
 /// Returns the name prefix that a workload's pods share: the name without its last segment, and without the completion

@@ -22,7 +22,7 @@ use belay_simulate::plan::{CommandReport, Excluded, Plan};
 use belay_simulate::{NodePicture, Reason};
 use rustls::crypto::aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256;
 
-use stage::Stage;
+use stage::NodeStates;
 
 /// The values that `templates/page.html` shows.
 #[derive(Template)]
@@ -46,7 +46,7 @@ struct Page<'a> {
 pub fn page(plan: &Plan, nodes: &[NodePicture]) -> askama::Result<String> {
     let style = format!("{}{}", include_str!("html/style.css"), bar::widths());
     let commands: Vec<&CommandReport> = plan.command.iter().chain(&plan.further).collect();
-    let mut stage = Stage::new(nodes);
+    let mut stage = NodeStates::new(nodes);
     let steps = steps::steps(&commands, &mut stage);
     let page = Page {
         plan,

@@ -43,19 +43,19 @@ pub struct Row {
 }
 
 impl Row {
-    pub fn of(cells: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        Self { cells: cells.into_iter().map(|cell| plain(&cell.into())).collect(), ..Self::default() }
+    pub fn new(cells: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        Self { cells: cells.into_iter().map(|cell| escape_invisible(&cell.into())).collect(), ..Self::default() }
     }
 
     /// Sets the last column, which can be long.
     #[must_use]
     pub fn note(self, note: impl Into<String>) -> Self {
-        Self { note: plain(&note.into()), ..self }
+        Self { note: escape_invisible(&note.into()), ..self }
     }
 
     /// Colors the cell at index `column`.
     #[must_use]
-    pub fn toned(self, column: usize, tone: Tone) -> Self {
+    pub fn with_tone(self, column: usize, tone: Tone) -> Self {
         Self { tone: Some((column, tone)), ..self }
     }
 }
@@ -87,15 +87,15 @@ impl Page {
 
     /// Writes a bold title, followed by `rest`.
     pub fn heading(&mut self, title: &str, rest: &str) {
-        let title = self.painted(&plain(title), Some(Tone::Head));
-        self.push(&format!("{title}{}", plain(rest)));
+        let title = self.painted(&escape_invisible(title), Some(Tone::Head));
+        self.push(&format!("{title}{}", escape_invisible(rest)));
     }
 
     /// Writes a bold title and a colored verdict, followed by `rest`.
     pub fn verdict(&mut self, title: &str, verdict: &str, tone: Tone, rest: &str) {
-        let title = self.painted(&plain(title), Some(Tone::Head));
-        let verdict = self.painted(&plain(verdict), Some(tone));
-        self.push(&format!("{title} {verdict}{}", plain(rest)));
+        let title = self.painted(&escape_invisible(title), Some(Tone::Head));
+        let verdict = self.painted(&escape_invisible(verdict), Some(tone));
+        self.push(&format!("{title} {verdict}{}", escape_invisible(rest)));
     }
 
     /// Writes an indented line.
@@ -114,7 +114,7 @@ impl Page {
         if rows.is_empty() {
             return;
         }
-        let head = Row::of(head.iter().copied()).note(note);
+        let head = Row::new(head.iter().copied()).note(note);
         let all = || std::iter::once(&head).chain(rows);
         let widths: Vec<usize> = (0..head.cells.len())
             .map(|column| all().map(|row| row.cells.get(column).map_or(0, |cell| columns(cell))).max().unwrap_or(0))
@@ -156,7 +156,7 @@ impl Page {
 
     fn wrapped(&mut self, indent: usize, text: &str, tone: Option<Tone>) {
         let room = self.width.map(|width| width.saturating_sub(indent));
-        for line in wrap(&plain(text), room) {
+        for line in wrap(&escape_invisible(text), room) {
             let line = self.painted(&line, tone);
             self.push(&format!("{:indent$}{line}", ""));
         }
@@ -177,7 +177,7 @@ impl Page {
 
 /// Escapes control and invisible characters. Values such as annotations are untrusted, and the terminal belongs to an
 /// administrator (see kubectl's CVE-2021-25743).
-pub fn plain(text: &str) -> String {
+pub fn escape_invisible(text: &str) -> String {
     let shown = |letter: char| match letter {
         _ if is_invisible(letter) => letter.escape_default().collect(),
         _ => String::from(letter),

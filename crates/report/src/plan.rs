@@ -6,15 +6,15 @@ use belay_simulate::Reason;
 use belay_simulate::plan::{CommandReport, Excluded, LaneReport, LaneResult, Plan};
 
 use crate::page::{Page, Row, Tone};
-use crate::words::{counted, few, unread};
+use crate::words::{abbreviated_list, counted, unread};
 
 /// The maximum number of obstacles shown for a lane, smallest sets first.
-const OBSTACLES: usize = 5;
+const MAX_OBSTACLES: usize = 5;
 
 /// Writes the verdict and the diagnosis.
 pub fn write_summary(page: &mut Page, plan: &Plan) {
     match &plan.command {
-        Some(command) => winner(page, command, &plan.further),
+        Some(command) => headline(page, command, &plan.further),
         None => page.verdict("No nodes can be removed", "now", Tone::Waiting, ""),
     }
     for line in &plan.diagnosis {
@@ -43,7 +43,7 @@ fn savings(command: &CommandReport) -> String {
     }
 }
 
-fn winner(page: &mut Page, command: &CommandReport, further: &[CommandReport]) {
+fn headline(page: &mut Page, command: &CommandReport, further: &[CommandReport]) {
     let what = match &command.replacement {
         Some(replacement) => {
             let types = replacement.instance_types.first().map_or("", |name| name);
@@ -82,7 +82,7 @@ fn moves(page: &mut Page, step: &str, command: &CommandReport) {
         .map(|(node, to)| {
             let pods: usize = to.values().sum();
             let to: Vec<String> = to.into_iter().map(|(to, pods)| format!("{to} ({pods})")).collect();
-            Row::of([node.to_owned(), pods.to_string()]).note(to.join(", "))
+            Row::new([node.to_owned(), pods.to_string()]).note(to.join(", "))
         })
         .collect();
     page.table(&["NODE", "PODS"], "MOVE TO", &rows);
@@ -110,7 +110,7 @@ fn lanes(page: &mut Page, plan: &Plan) {
                 _ => Tone::Bad,
             };
             let because = lane.budget.as_ref().map_or("", |budget| &budget.because);
-            Row::of(cells).note(because).toned(4, tone)
+            Row::new(cells).note(because).with_tone(4, tone)
         })
         .collect();
     page.table(&["LANE", "CANDIDATES", "BUDGET", "SIMULATIONS", "RESULT"], "", &rows);
@@ -125,15 +125,15 @@ fn obstacles(page: &mut Page, lane: &LaneReport) {
     let rows: Vec<Row> = lane
         .obstacles
         .iter()
-        .take(OBSTACLES)
+        .take(MAX_OBSTACLES)
         .map(|obstacle| {
             let pod = obstacle.pod.as_deref().unwrap_or("-");
             let names = obstacle.nodes.iter().map(String::as_str).collect();
-            Row::of([&*few(names), pod, obstacle.reason.as_str()]).note(&obstacle.message)
+            Row::new([&*abbreviated_list(names), pod, obstacle.reason.as_str()]).note(&obstacle.message)
         })
         .collect();
     page.table(&["NODES", "POD", "REASON"], "MESSAGE", &rows);
-    if let Some(more @ 1..) = (lane.obstacles.len() + lane.obstacles_left_out).checked_sub(OBSTACLES) {
+    if let Some(more @ 1..) = (lane.obstacles.len() + lane.obstacles_left_out).checked_sub(MAX_OBSTACLES) {
         page.line(2, &format!("and {more} more (see -o json)"));
     }
 }
@@ -151,11 +151,11 @@ fn excluded(page: &mut Page, excluded: &[Excluded]) {
     let rows: Vec<Row> = reasons
         .into_iter()
         .map(|(reason, nodes)| {
-            let names = few(nodes.iter().map(|one| &*one.node).collect());
+            let names = abbreviated_list(nodes.iter().map(|one| &*one.node).collect());
             let first = nodes[0];
             let is_all = nodes.iter().all(|one| one.message == first.message);
             let because = if is_all { first.message.clone() } else { format!("{}: {}", first.node, first.message) };
-            Row::of([reason.as_str(), &nodes.len().to_string(), &names]).note(because)
+            Row::new([reason.as_str(), &nodes.len().to_string(), &names]).note(because)
         })
         .collect();
     page.table(&["REASON", "NODES", "EXAMPLES"], "MESSAGE", &rows);

@@ -3,7 +3,7 @@
 use belay_simulate::template::{NodeTemplate, PodSource, TemplateDevice, TemplatePod, TemplateReport, TemplateTaint};
 
 use crate::page::{HumanReadable, Page, Row, Tone};
-use crate::words::{self, ROWS, counted, few, grouped, more};
+use crate::words::{self, MAX_ROWS, abbreviated_list, counted, grouped, write_omitted_count};
 
 impl HumanReadable for TemplateReport {
     fn write(&self, page: &mut Page) {
@@ -42,14 +42,14 @@ fn template(page: &mut Page, node: &NodeTemplate) {
     if !node.differences.is_empty() {
         page.gap();
         page.line(2, "Differences between existing nodes:");
-        node.differences.iter().take(ROWS).for_each(|difference| page.line(4, difference));
-        more(page, node.differences.len().saturating_sub(ROWS), "difference");
+        node.differences.iter().take(MAX_ROWS).for_each(|difference| page.line(4, difference));
+        write_omitted_count(page, node.differences.len().saturating_sub(MAX_ROWS), "difference");
     }
     if !node.labels.is_empty() {
         page.gap();
         page.line(2, "Labels:");
-        node.labels.iter().take(ROWS).for_each(|(key, value)| page.line(4, &format!("{key}={value}")));
-        more(page, node.labels.len().saturating_sub(ROWS), "label");
+        node.labels.iter().take(MAX_ROWS).for_each(|(key, value)| page.line(4, &format!("{key}={value}")));
+        write_omitted_count(page, node.labels.len().saturating_sub(MAX_ROWS), "label");
     }
 }
 
@@ -78,10 +78,10 @@ fn pods(page: &mut Page, pods: &[TemplatePod]) {
             (PodSource::DaemonSet, false) => "DaemonSet",
             (PodSource::DaemonSet, true) => "DaemonSet, missing",
         };
-        let row = Row::of([&pod.pod, source, asked("cpu"), asked("memory")]);
+        let row = Row::new([&pod.pod, source, asked("cpu"), asked("memory")]);
         if let Some(no_room) = &pod.because {
             let note = format!("does not fit ({}): {}", no_room.reason.as_str(), no_room.message);
-            return row.note(note).toned(0, Tone::Bad);
+            return row.note(note).with_tone(0, Tone::Bad);
         }
         let others = pod.requests.iter().filter(|(name, _)| !matches!(name.as_str(), "cpu" | "memory" | "pods"));
         let besides = [amounts(others), words::devices(&pod.devices)];
@@ -97,18 +97,18 @@ fn devices(page: &mut Page, devices: &[TemplateDevice]) {
     }
     page.gap();
     let groups = grouped(devices, |device| (&device.driver, device.free, state(device)));
-    let rows = groups.iter().take(ROWS).map(|((driver, is_free, state), group)| {
-        let names = few(group.iter().map(|device| &*device.device).collect());
+    let rows = groups.iter().take(MAX_ROWS).map(|((driver, is_free, state), group)| {
+        let names = abbreviated_list(group.iter().map(|device| &*device.device).collect());
         let (free, tone) = if *is_free { ("yes", Tone::Good) } else { ("no", Tone::Waiting) };
-        Row::of([driver, &*names, free]).note(state).toned(2, tone)
+        Row::new([driver, &*names, free]).note(state).with_tone(2, tone)
     });
     page.table(&["DRIVER", "DEVICES", "FREE"], "", &rows.collect::<Vec<_>>());
-    more(page, groups.iter().skip(ROWS).map(|(_, group)| group.len()).sum(), "device");
+    write_omitted_count(page, groups.iter().skip(MAX_ROWS).map(|(_, group)| group.len()).sum(), "device");
 }
 
 fn state(device: &TemplateDevice) -> String {
     let parts = [
-        ("used by", few(device.taken_by.iter().map(String::as_str).collect())),
+        ("used by", abbreviated_list(device.taken_by.iter().map(String::as_str).collect())),
         ("remaining:", amounts(&device.left)),
         ("tainted", taints(&device.taints)),
         ("inferred", if device.inferred { "from an allocation".to_owned() } else { String::new() }),

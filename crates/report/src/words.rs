@@ -9,13 +9,13 @@ use belay_simulate::template::{AllocatedDevice, Unpredictable};
 use super::page::{Page, Row, Tone};
 
 /// The maximum number of names shown from a list.
-const NAMED: usize = 3;
+const MAX_LISTED_NAMES: usize = 3;
 
 /// Fewer names are shown if together they would exceed this width. An EKS node name has about 40 characters.
 const NAMES_WIDTH: usize = 48;
 
 /// The maximum number of rows shown from a list, which is about one screen.
-pub const ROWS: usize = 20;
+pub const MAX_ROWS: usize = 20;
 
 /// Formats a count, such as `1 node` or `2 nodes`.
 pub fn counted(count: usize, what: &str) -> String {
@@ -23,8 +23,8 @@ pub fn counted(count: usize, what: &str) -> String {
 }
 
 /// Lists the first few names and counts the rest.
-pub fn few(mut names: Vec<&str>) -> String {
-    let shown = (NAMES_WIDTH / names.first().map_or(1, |name| name.len().max(1))).clamp(1, NAMED);
+pub fn abbreviated_list(mut names: Vec<&str>) -> String {
+    let shown = (NAMES_WIDTH / names.first().map_or(1, |name| name.len().max(1))).clamp(1, MAX_LISTED_NAMES);
     let more = names.len().saturating_sub(shown);
     names.truncate(shown);
     let names = names.join(", ");
@@ -59,7 +59,7 @@ pub fn without_name(message: &str, pod: &str) -> String {
 }
 
 /// Writes how many items were omitted, if any.
-pub fn more(page: &mut Page, count: usize, what: &str) {
+pub fn write_omitted_count(page: &mut Page, count: usize, what: &str) {
     if count > 0 {
         page.line(2, &format!("and {} (see -o json)", counted(count, &format!("more {what}"))));
     }
@@ -68,7 +68,7 @@ pub fn more(page: &mut Page, count: usize, what: &str) {
 /// Formats a pod's devices, grouped by claim.
 pub fn devices(all: &[AllocatedDevice]) -> String {
     let claims = grouped(all, |one| (&one.claim, one.admin_access)).into_iter().map(|((claim, is_admin), devices)| {
-        let names = few(devices.iter().map(|one| &*one.device).collect());
+        let names = abbreviated_list(devices.iter().map(|one| &*one.device).collect());
         format!("claim {claim}: {names}{}", if is_admin { " (admin access)" } else { "" })
     });
     claims.collect::<Vec<_>>().join("; ")
@@ -84,20 +84,20 @@ pub fn unpredictable(page: &mut Page, all: &[Unpredictable]) {
     let groups = grouped(all, |one| {
         (one.reason, &one.node_pool, &one.claim, without_name(&one.message, one.pod.as_deref().unwrap_or_default()))
     });
-    let rows = groups.iter().take(ROWS).filter_map(|(_, group)| {
+    let rows = groups.iter().take(MAX_ROWS).filter_map(|(_, group)| {
         let first = group.first()?;
-        let pods = first.pod.as_deref().map_or("-".to_owned(), |pod| first_of(pod, group.len()));
+        let pods = first.pod.as_deref().map_or("-".to_owned(), |pod| first_and_count(pod, group.len()));
         let claim = first.claim.as_ref().filter(|claim| !first.message.contains(&format!("claim {claim}")));
         let claim = claim.map(|claim| format!("claim {claim}: ")).unwrap_or_default();
-        let row = Row::of([&*pods, first.node_pool.as_deref().unwrap_or("-"), first.reason.as_str()]);
-        Some(row.note(format!("{claim}{}", first.message)).toned(2, Tone::Waiting))
+        let row = Row::new([&*pods, first.node_pool.as_deref().unwrap_or("-"), first.reason.as_str()]);
+        Some(row.note(format!("{claim}{}", first.message)).with_tone(2, Tone::Waiting))
     });
     page.table(&["POD", "POOL", "REASON"], "MESSAGE", &rows.collect::<Vec<_>>());
-    more(page, groups.iter().skip(ROWS).map(|(_, group)| group.len()).sum(), "case");
+    write_omitted_count(page, groups.iter().skip(MAX_ROWS).map(|(_, group)| group.len()).sum(), "case");
 }
 
 /// Formats the first of `count` names, such as `web-1 and 2 more`.
-pub fn first_of(name: &str, count: usize) -> String {
+pub fn first_and_count(name: &str, count: usize) -> String {
     if count > 1 { format!("{name} and {} more", count - 1) } else { name.to_owned() }
 }
 
@@ -106,7 +106,7 @@ pub fn unread(page: &mut Page, unread: &[Unread]) {
     if !unread.is_empty() {
         page.gap();
         page.heading("Missing from the input", "");
-        let rows: Vec<Row> = unread.iter().map(|one| Row::of([&one.kind]).note(&one.message)).collect();
+        let rows: Vec<Row> = unread.iter().map(|one| Row::new([&one.kind]).note(&one.message)).collect();
         page.table(&["KIND"], "EFFECT", &rows);
     }
 }

@@ -31,7 +31,7 @@ use crate::karpenter_metrics::KarpenterMetrics;
 use crate::names::{Name, Names};
 use crate::objects::{DaemonSet, Event, Kind, Node, NodeClaim, NodePool, Object, Pod, PodDisruptionBudget, Resources};
 use admission::Admission;
-use pod::Entry;
+use pod::PodEntry;
 use volumes::Storage;
 
 /// A builder that accepts objects in any order. If an object is added twice, the last version wins.
@@ -46,31 +46,31 @@ pub struct Builder {
     daemon_sets: BTreeMap<(String, String), DaemonSet>,
     namespaces: HashMap<Name, Labels>,
     /// New or changed DaemonSets that `fit` evaluates, by namespace and name.
-    asked_daemon_sets: Vec<(Name, Name)>,
+    target_daemon_sets: Vec<(Name, Name)>,
     storage: Storage,
     admission: Admission,
     devices: DeviceObjects,
     nominations: Vec<Event>,
-    pods: Vec<Entry>,
+    pods: Vec<PodEntry>,
     pod_numbers: HashMap<(Name, Name), usize>,
     shapes: Vec<Arc<Shape>>,
     shape_numbers: HashMap<Arc<Shape>, u32>,
     types: Vec<InstanceType>,
     metrics: KarpenterMetrics,
     /// Kinds that were read, including those with no objects.
-    seen: std::collections::BTreeSet<Kind>,
+    read_kinds: std::collections::BTreeSet<Kind>,
 }
 
 impl Builder {
     /// Adds an object and marks its kind as read.
-    pub fn take(&mut self, object: Object) {
-        self.seen.insert(object.kind());
+    pub fn add_object(&mut self, object: Object) {
+        self.read_kinds.insert(object.kind());
         let name = object.metadata().name.clone();
         let of_namespace = (object.metadata().namespace.clone(), name.clone());
         let full_name = format!("{}/{}", of_namespace.0, name);
         match object {
             Object::Node(node) => drop(self.nodes.insert(name, *node)),
-            Object::Pod(pod) => self.pod(&pod),
+            Object::Pod(pod) => self.add_pod(&pod),
             Object::Namespace(namespace) => {
                 let labels = labels(&mut self.names, &namespace.metadata.labels);
                 let name = self.names.intern(&name);
@@ -103,18 +103,18 @@ impl Builder {
     /// Adds an object that does not exist in the cluster yet, without marking its kind as read.
     ///
     /// Call this after adding the existing objects.
-    pub fn take_new(&mut self, mut object: Object) {
+    pub fn add_new_object(&mut self, mut object: Object) {
         if let Object::PersistentVolumeClaim(claim) = &mut object {
             self.storage.admit(claim);
         }
-        let seen = self.seen.clone();
-        self.take(object);
-        self.seen = seen;
+        let seen = self.read_kinds.clone();
+        self.add_object(object);
+        self.read_kinds = seen;
     }
 
     /// Records that all objects of this kind were read, even if there are none.
-    pub fn has_read(&mut self, kind: Kind) {
-        self.seen.insert(kind);
+    pub fn mark_read(&mut self, kind: Kind) {
+        self.read_kinds.insert(kind);
     }
 
     /// Sets the instance types that can be launched. By default, only the types of existing nodes are known.
@@ -134,12 +134,12 @@ impl Builder {
     }
 
     /// Converts a pod to an entry. Returns `None` if the pod has finished and will not be recreated.
-    fn entry(&mut self, pod: &Pod) -> Option<Entry> {
-        let shape = self.shape(pod, &requests::of_pod(pod));
-        Entry::new(&mut self.names, pod, shape)
+    fn entry(&mut self, pod: &Pod) -> Option<PodEntry> {
+        let shape = self.shape(pod, &requests::for_pod(pod));
+        PodEntry::new(&mut self.names, pod, shape)
     }
 
-    fn pod(&mut self, pod: &Pod) {
+    fn add_pod(&mut self, pod: &Pod) {
         let entry = self.entry(pod);
         let key = (self.names.intern(&pod.metadata.namespace), self.names.intern(&pod.metadata.name));
         match (self.pod_numbers.get(&key), entry) {

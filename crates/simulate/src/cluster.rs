@@ -26,7 +26,7 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 
-pub(crate) use node::{NOMINATED_FOR, Node, UNSCHEDULABLE};
+pub(crate) use node::{NOMINATION_WINDOW, Node, UNSCHEDULABLE};
 pub use options::{Options, Preferences};
 pub(crate) use pod::{FitTarget, Pod};
 pub(crate) use pool::{Policy, Pool, PoolKind};
@@ -91,9 +91,9 @@ pub struct Cluster {
     pub(crate) karpenter_failures: KarpenterFailures,
     /// The number of pods that were skipped because their node is missing from the input.
     pub(crate) pods_of_unknown_nodes: usize,
-    pub(crate) seen: BTreeSet<Kind>,
+    pub(crate) read_kinds: BTreeSet<Kind>,
     /// Kinds that admission would read for new pods.
-    pub(crate) admitted_by: BTreeSet<Kind>,
+    pub(crate) admission_kinds: BTreeSet<Kind>,
 }
 
 impl Cluster {

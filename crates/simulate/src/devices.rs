@@ -27,19 +27,19 @@ mod failing;
 mod features;
 mod inventory;
 mod kinds;
-mod places;
+mod node_access;
 mod pools;
 mod search;
 mod selectors;
 mod usage;
 
-pub use allocate::Refusal;
+pub use allocate::AllocationError;
 pub use allocation::{Allocated, Allocation, Reach};
-pub use catalog::{Catalog, Spec};
-pub use claim::Fault;
+pub use catalog::{Catalog, ClaimSpecId};
+pub use claim::ClaimError;
 pub use features::Features;
 pub use inventory::{DeviceId, DeviceInfo, Inventory, Selected, UnusablePool};
-pub use pools::Unusable;
+pub use pools::PoolError;
 pub use usage::Usage;
 
 #[cfg(test)]

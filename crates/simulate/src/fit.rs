@@ -25,7 +25,7 @@ use crate::simulation::{Placement, PlacementKey, PoolRefusal, Scheduler};
 /// The scheduling result for one pod.
 #[derive(Clone, Debug, Default)]
 struct PodResult {
-    seat: Option<Placement>,
+    placement: Option<Placement>,
     /// Why the existing nodes reject the pod, or why it cannot be scheduled at all.
     node_refusals: Rc<[Because]>,
     pool_refusals: Rc<[(PoolId, PoolRefusal)]>,
@@ -33,10 +33,10 @@ struct PodResult {
 
 /// Simulates where the queried pods would be scheduled at time `now`.
 pub fn fit(mut builder: Builder, now: Timestamp, options: Options, question: FitQuery) -> Result<FitReport, NotFound> {
-    builder.ask(question)?;
+    builder.add_fit_targets(question)?;
     let (cluster, _) = builder.finish_for(Purpose::Fit, now, options);
-    let queue = queue(&cluster);
-    let mut run = Run { cluster: &cluster, scheduler: Scheduler::new(&cluster), known: HashMap::new() };
+    let queue = scheduling_queue(&cluster);
+    let mut run = FitRun { cluster: &cluster, scheduler: Scheduler::new(&cluster), known: HashMap::new() };
     // DaemonSet pods are placed first, regardless of priority, to reserve their capacity.
     let (mut waiting, others): (Vec<PodId>, Vec<PodId>) = queue.iter().partition(|pod| cluster.pods[**pod].is_daemon());
     waiting.extend(others);
@@ -44,8 +44,8 @@ pub fn fit(mut builder: Builder, now: Timestamp, options: Options, question: Fit
     loop {
         let before = waiting.len();
         waiting.retain(|pod| {
-            let answer = run.answer(*pod);
-            let has_seat = answer.seat.is_some();
+            let answer = run.schedule_pod(*pod);
+            let has_seat = answer.placement.is_some();
             answers.insert(*pod, answer);
             !has_seat
         });
@@ -61,8 +61,8 @@ pub fn fit(mut builder: Builder, now: Timestamp, options: Options, question: Fit
 
 /// Returns the pods in kube-scheduler's queue order: highest priority, then oldest, then by name. Pods that do not
 /// exist yet are the newest, and their numeric suffixes are compared as numbers.
-fn queue(cluster: &Cluster) -> Vec<PodId> {
-    let asked = cluster.pods.iter_enumerated().filter(|(_, pod)| pod.asked != FitTarget::No);
+fn scheduling_queue(cluster: &Cluster) -> Vec<PodId> {
+    let asked = cluster.pods.iter_enumerated().filter(|(_, pod)| pod.fit_target != FitTarget::No);
     let mut queue: Vec<PodId> = asked.map(|(number, _)| number).collect();
     queue.sort_by_cached_key(|pod| {
         let pod = &cluster.pods[*pod];
@@ -80,7 +80,7 @@ fn queue(cluster: &Cluster) -> Vec<PodId> {
     queue
 }
 
-struct Run<'a> {
+struct FitRun<'a> {
     cluster: &'a Cluster,
     scheduler: Scheduler<'a>,
     /// The last result for each group of equivalent pods that no existing node accepted. Nodes only fill up, so they
@@ -88,42 +88,42 @@ struct Run<'a> {
     known: HashMap<PlacementKey, PodResult>,
 }
 
-impl Run<'_> {
-    fn answer(&mut self, number: PodId) -> PodResult {
+impl FitRun<'_> {
+    fn schedule_pod(&mut self, number: PodId) -> PodResult {
         let (pod, scheduler) = (&self.cluster.pods[number], &mut self.scheduler);
         if let Some(node) = pod.node {
-            return PodResult { seat: Some(Placement::Node(node)), ..PodResult::default() };
+            return PodResult { placement: Some(Placement::Node(node)), ..PodResult::default() };
         }
-        if let Some(why) = scheduler.held_back(number) {
+        if let Some(why) = scheduler.blocker(number) {
             let because =
                 Because { reason: why.reason, nodes: None, example: None, node_pool: None, message: why.message };
             return PodResult { node_refusals: [because].into(), ..PodResult::default() };
         }
         if pod.is_daemon() {
             let seat = scheduler.place_on_node(number);
-            let is_told = seat.is_none() && pod.asked == FitTarget::Yes;
+            let is_told = seat.is_none() && pod.fit_target == FitTarget::Yes;
             let node_refusals = if is_told { scheduler.node_refusals(number).into() } else { Rc::default() };
-            return PodResult { seat, node_refusals, ..PodResult::default() };
+            return PodResult { placement: seat, node_refusals, ..PodResult::default() };
         }
-        let (known, may_fit_later) = (self.known.get(&pod.alike()), scheduler.may_fit_later(number));
-        if let Some(known) = known.filter(|known| known.seat.is_none() && !may_fit_later) {
+        let (known, may_fit_later) = (self.known.get(&pod.placement_key()), scheduler.may_fit_later(number));
+        if let Some(known) = known.filter(|known| known.placement.is_none() && !may_fit_later) {
             return known.clone();
         }
         if let Some(seat) = scheduler.place_on_node(number) {
-            return PodResult { seat: Some(seat), ..PodResult::default() };
+            return PodResult { placement: Some(seat), ..PodResult::default() };
         }
         let node_refusals = match known {
             Some(known) => Rc::clone(&known.node_refusals),
             None => scheduler.node_refusals(number).into(),
         };
-        let seat = scheduler.place_on_fresh(number);
+        let seat = scheduler.place_on_new_node(number);
         let pool_refusals = match known {
             _ if seat.is_some() => Rc::default(),
-            Some(known) if known.seat.is_none() => Rc::clone(&known.pool_refusals),
+            Some(known) if known.placement.is_none() => Rc::clone(&known.pool_refusals),
             _ => scheduler.pool_refusals(number).into(),
         };
-        let answer = PodResult { seat, node_refusals, pool_refusals };
-        self.known.insert(pod.alike(), answer.clone());
+        let answer = PodResult { placement: seat, node_refusals, pool_refusals };
+        self.known.insert(pod.placement_key(), answer.clone());
         answer
     }
 }

@@ -37,7 +37,7 @@ impl Names {
     }
 
     /// Interns a string, or returns [`Name::NONE`] if it is empty.
-    pub(crate) fn intern_some(&mut self, text: &str) -> Name {
+    pub(crate) fn intern_nonempty(&mut self, text: &str) -> Name {
         if text.is_empty() { Name::NONE } else { self.intern(text) }
     }
 

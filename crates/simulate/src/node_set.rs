@@ -22,7 +22,7 @@ impl NodeSet {
     }
 
     /// Creates the set of nodes for which `is_in` returns true.
-    pub(crate) fn of(nodes: usize, mut is_in: impl FnMut(NodeId) -> bool) -> Self {
+    pub(crate) fn from_fn(nodes: usize, mut is_in: impl FnMut(NodeId) -> bool) -> Self {
         let mut set = Self::none(nodes);
         NodeId::all(nodes).filter(|&node| is_in(node)).for_each(|node| set.insert(node));
         set
@@ -41,7 +41,7 @@ impl NodeSet {
     }
 
     /// Removes all nodes except `node`.
-    pub(crate) fn keep_only(&mut self, node: NodeId) {
+    pub(crate) fn retain_only(&mut self, node: NodeId) {
         let is_in = self.contains(node);
         self.clear();
         self.0[node.index() / 64] = u64::from(is_in) << (node.index() % 64);
@@ -51,11 +51,11 @@ impl NodeSet {
         self.0[node.index() / 64] & (1 << (node.index() % 64)) != 0
     }
 
-    pub(crate) fn keep(&mut self, other: &Self) {
+    pub(crate) fn intersect_with(&mut self, other: &Self) {
         self.0.iter_mut().zip(&other.0).for_each(|(one, other)| *one &= other);
     }
 
-    pub(crate) fn add(&mut self, other: &Self) {
+    pub(crate) fn union_with(&mut self, other: &Self) {
         self.0.iter_mut().zip(&other.0).for_each(|(one, other)| *one |= other);
     }
 

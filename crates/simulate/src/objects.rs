@@ -36,8 +36,8 @@ pub use meta::{Annotations, Condition, Meta, Owner};
 pub use node::{Node, NodeInfo, NodeSpec, NodeStatus, Resources, Taint};
 pub use object::{Kind, Object};
 pub use pod::{
-    Claim, ClaimStatus, Claimed, Container, ContainerResources, ContainerStatus, EphemeralVolume, ExtendedClaimStatus,
-    Gate, POD_CONDITIONS, Pod, PodSpec, PodStatus, Port, Toleration, Volume,
+    Claim, ClaimStatus, Container, ContainerResources, ContainerStatus, EphemeralVolume, ExtendedClaimStatus, Gate,
+    POD_CONDITIONS, Pod, PodSpec, PodStatus, Port, PvcVolumeSource, Toleration, Volume,
 };
 pub use pod_affinity::{
     Affinity, Expression, LabelSelector, NodeAffinity, NodeSelector, NodeTerm, PodAffinity, PodTerm, PreferredNodeTerm,
@@ -48,10 +48,10 @@ pub use policy::{
     PodDisruptionBudgetSpec, PodDisruptionBudgetStatus,
 };
 pub use storage::{
-    ClaimRef, CsiDriver, CsiDriverSpec, CsiNode, CsiNodeAllocatable, CsiNodeDriver, CsiNodeSpec, CsiVolume, Driverless,
-    PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimSpec, PersistentVolumeClaimStatus,
-    PersistentVolumeSpec, StorageClass, TopologyExpression, TopologyTerm, VolumeAttachment, VolumeAttachmentSource,
-    VolumeAttachmentSpec, VolumeNodeAffinity,
+    ClaimRef, CsiDriver, CsiDriverSpec, CsiNode, CsiNodeAllocatable, CsiNodeDriver, CsiNodeSpec, CsiVolume,
+    OpaqueVolumeSource, PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimSpec,
+    PersistentVolumeClaimStatus, PersistentVolumeSpec, StorageClass, TopologyExpression, TopologyTerm,
+    VolumeAttachment, VolumeAttachmentSource, VolumeAttachmentSpec, VolumeNodeAffinity,
 };
 
 use crate::quantity::Quantity;

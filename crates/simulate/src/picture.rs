@@ -12,7 +12,7 @@ pub struct NodePicture {
     pub zone: Option<String>,
     pub instance_type: Option<String>,
     /// The resources that are available to pods.
-    pub has: Amounts,
+    pub allocatable: Amounts,
     /// Largest first.
     pub pods: Vec<PodPicture>,
 }
@@ -23,9 +23,9 @@ pub struct PodPicture {
     /// `NAMESPACE/NAME`.
     pub name: String,
     /// The pod's resource requests.
-    pub takes: Amounts,
+    pub requests: Amounts,
     /// The pod is not rescheduled when its node is removed, such as a DaemonSet or static pod.
-    pub stays: bool,
+    pub is_node_bound: bool,
 }
 
 /// An amount of CPU and of memory.
@@ -45,7 +45,7 @@ impl Cluster {
             memory: Quantity::from_milli(of(Resource(1))),
         };
         let text = |name: Option<crate::names::Name>| name.map(|name| self.text(name).to_owned());
-        let nodes = self.nodes.iter_enumerated().filter(|(_, node)| node.is_there);
+        let nodes = self.nodes.iter_enumerated().filter(|(_, node)| node.has_node_object);
         let mut nodes: Vec<NodePicture> = nodes
             .map(|(number, node)| {
                 let pods = node.pods.iter().map(|pod| (*pod, &self.pods[*pod]));
@@ -55,7 +55,11 @@ impl Cluster {
                         let of = |resource| {
                             requests.iter().find(|(one, _)| *one == resource).map_or(0, |(_, amount)| *amount)
                         };
-                        PodPicture { name: self.pod_name(number), takes: amounts(&of), stays: !pod.is_movable }
+                        PodPicture {
+                            name: self.pod_name(number),
+                            requests: amounts(&of),
+                            is_node_bound: !pod.is_movable,
+                        }
                     })
                     .collect();
                 let taken = |resource: Resource| -> i64 {
@@ -70,7 +74,7 @@ impl Cluster {
                     pool: node.pool.map(|pool| self.text(self.pools[pool].name).to_owned()),
                     zone: text(node.zone),
                     instance_type: text(node.instance_type),
-                    has: amounts(&has),
+                    allocatable: amounts(&has),
                     pods,
                 }
             })

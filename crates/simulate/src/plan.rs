@@ -11,7 +11,7 @@ mod command;
 mod describe;
 mod diagnosis;
 mod execute;
-mod handed_over;
+mod execute_pools;
 mod lanes;
 mod moment;
 mod node_claim;
@@ -27,10 +27,11 @@ use std::collections::BTreeMap;
 
 pub use diagnosis::TIME_WAS_UP;
 pub use execute::{
-    Invalid, Replaced, ValidationFailure, choose_command, disregard_taint, unread_for_commands, validate,
+    ExpectedReplacement, InvalidCommand, ValidationFailure, choose_command, disregard_taint, unread_for_commands,
+    validate,
 };
-pub use handed_over::{RefusedPool, refused_pools};
-pub use moment::next_moment;
+pub use execute_pools::{RefusedPool, refused_pools};
+pub use moment::next_change_time;
 pub use node_claim::NodeClaimNeeds;
 pub use options::{Coverage, PlanOptions, Search, ZoneBudget};
 pub use pools::{KeptBy, Outcome, PoolSummary, Tally, by_pool};
@@ -49,7 +50,7 @@ use budget::{Budgets, UNDERUTILIZED};
 use candidates::{Candidate, Candidates};
 use command::Command;
 use lanes::Lane;
-use room::Room;
+use room::SpareCapacity;
 
 /// The inputs of the search, computed before any set is simulated.
 pub(crate) struct PlanContext<'a> {
@@ -60,14 +61,14 @@ pub(crate) struct PlanContext<'a> {
     /// For each candidate, the indices of the budget limits that apply to it.
     pub(crate) limits: Vec<Box<[usize]>>,
     pub(crate) totals: BTreeMap<PoolId, Totals>,
-    pub(crate) room: Room,
+    pub(crate) room: SpareCapacity,
 }
 
 impl<'a> PlanContext<'a> {
     fn new(cluster: &'a Cluster, options: &'a PlanOptions, candidates: &'a [Candidate]) -> Self {
         let budgets = Budgets::new(cluster, UNDERUTILIZED, options);
-        let limits = budgets.met_by(cluster, candidates);
-        let (totals, room) = (balanced::totals(cluster), Room::new(cluster, candidates));
+        let limits = budgets.limit_indices(cluster, candidates);
+        let (totals, room) = (balanced::totals(cluster), SpareCapacity::new(cluster, candidates));
         Self { cluster, options, candidates, budgets, limits, totals, room }
     }
 
@@ -93,10 +94,10 @@ pub fn plan(cluster: &Cluster, options: &PlanOptions, has_time: &mut dyn FnMut()
     let first = lanes.iter().position(|lane| Some(&lane.name) == options.begin_with.as_ref()).unwrap_or_default();
     lanes.rotate_left(first);
     let mut simulator = Simulator::new(cluster);
-    simulator.limit(options.placement_limits());
+    simulator.set_limits(options.placement_limits());
     search(&context, &mut lanes, &mut simulator, has_time);
     // The next plan starts with the first lane that had the fewest sets, so that successive plans reach every lane.
-    let open = lanes.iter().filter(|lane| !lane.is_over());
+    let open = lanes.iter().filter(|lane| !lane.is_finished());
     let next_lane = open.min_by_key(|lane| lane.sets).map(|lane| lane.name.clone());
     lanes.sort_by_key(|lane| lane.place);
     let commands = choose(&context, &lanes, &mut simulator);
@@ -120,7 +121,7 @@ fn search(
     }
     loop {
         let mut is_busy = false;
-        for lane in lanes.iter_mut().filter(|lane| !lane.is_over()) {
+        for lane in lanes.iter_mut().filter(|lane| !lane.is_finished()) {
             if !has_time() {
                 return;
             }
@@ -138,11 +139,11 @@ fn choose(context: &PlanContext<'_>, lanes: &[Lane], simulator: &mut Simulator<'
     let mut found: Vec<&Command> = lanes.iter().flat_map(|lane| &lane.found).collect();
     found.sort_by(|one, other| one.compare(other, context));
     let mut chosen: Vec<Command> = Vec::new();
-    let (cluster, mut left) = (context.cluster, context.budgets.left());
+    let (cluster, mut left) = (context.cluster, context.budgets.remaining());
     for command in found {
         if chosen.is_empty() {
             left.take_all(context, &command.set);
-            simulator.carry_out(&command.nodes(context), &command.fit);
+            simulator.commit(&command.nodes(context), &command.fit);
             chosen.push(command.clone());
             continue;
         }
@@ -151,12 +152,12 @@ fn choose(context: &PlanContext<'_>, lanes: &[Lane], simulator: &mut Simulator<'
         if command.nodes(context).into_iter().any(is_touched) || !left.clone().take_all(context, &command.set) {
             continue;
         }
-        if let Ok(mut valid) = Command::find(context, simulator, &command.set)
+        if let Ok(mut valid) = Command::simulate(context, simulator, &command.set)
             && !chosen.iter().any(|earlier| earlier.shares_limits(&valid, cluster))
         {
             valid.lane.clone_from(&command.lane);
             left.take_all(context, &valid.set);
-            simulator.carry_out(&valid.nodes(context), &valid.fit);
+            simulator.commit(&valid.nodes(context), &valid.fit);
             chosen.push(valid);
         }
     }

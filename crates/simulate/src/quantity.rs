@@ -140,7 +140,7 @@ pub(crate) fn humanize(resource: &str, milli: i64) -> String {
 }
 
 /// Formats a quantity without rounding. Byte amounts use the largest unit that gives a whole number.
-pub(crate) fn exactly(resource: &str, milli: i64) -> String {
+pub(crate) fn format_exact(resource: &str, milli: i64) -> String {
     let quantity = Quantity::from_milli(milli);
     let is_whole = |bits: u32| is_in_bytes(resource) && milli > 0 && milli % (1000 << bits) == 0;
     match [(40, "Ti"), (30, "Gi"), (20, "Mi"), (10, "Ki")].into_iter().find(|(bits, _)| is_whole(*bits)) {

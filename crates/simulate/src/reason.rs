@@ -119,7 +119,7 @@ reasons! {
 
 /// A reason with a human-readable message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Why {
+pub(crate) struct ReasonDetail {
     pub(crate) reason: Reason,
     pub(crate) message: String,
 }

@@ -66,7 +66,7 @@ impl Schedule {
     ///
     /// A schedule that never occurs, such as February 30, is always active. Karpenter checks whether the next occurrence
     /// is later than now, and gets the zero time (`pkg/apis/v1/nodepool.go`, `IsActive`).
-    pub(crate) fn is_open(&self, length: SignedDuration, now: Timestamp) -> bool {
+    pub(crate) fn is_active(&self, length: SignedDuration, now: Timestamp) -> bool {
         let since = now.checked_sub(length).unwrap_or(Timestamp::MIN);
         self.next_after(since).is_none_or(|hit| hit <= now)
     }
@@ -78,7 +78,7 @@ impl Schedule {
         let mut date = time.date();
         let mut earliest = Some(time);
         while date.year() <= last_year {
-            if let Some(hit) = self.first_of(date, earliest) {
+            if let Some(hit) = self.first_on(date, earliest) {
                 return TimeZone::UTC.to_timestamp(hit).ok();
             }
             date = date.checked_add(1.day()).ok()?;
@@ -88,7 +88,7 @@ impl Schedule {
     }
 
     /// Returns the first occurrence on `date` that is later than `after`.
-    fn first_of(&self, date: Date, after: Option<DateTime>) -> Option<DateTime> {
+    fn first_on(&self, date: Date, after: Option<DateTime>) -> Option<DateTime> {
         if !has(self.months, date.month()) || !self.has_day(date) {
             return None;
         }

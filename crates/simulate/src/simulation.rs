@@ -22,7 +22,7 @@ use std::rc::Rc;
 
 use claims::Claims;
 pub(crate) use claims::Grant;
-use free::Free;
+use free::FreeResources;
 use level::Level;
 pub(crate) use limits::PlacementLimits;
 pub use limits::{Destinations, Isolation};
@@ -35,7 +35,7 @@ use crate::fresh::NewNode;
 use crate::ids::{IdVec, NodeId, PodId, PoolId};
 use crate::names::Name;
 use crate::node_set::NodeSet;
-use crate::reason::{Reason, Why};
+use crate::reason::{Reason, ReasonDetail};
 
 /// The destination of a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -94,16 +94,16 @@ struct Bounds {
 #[derive(Debug)]
 pub(crate) struct Simulator<'a> {
     pub(crate) cluster: &'a Cluster,
-    free: Free,
+    free: FreeResources,
     counts: Vec<Counts>,
     /// A lazily filled cache, indexed by shape and then by `uses_karpenter_rules`.
     levels: Vec<[Option<Rc<[Level]>>; 2]>,
     /// Nodes that accept any pod, including the pods of candidate nodes.
-    takes_all: NodeSet,
+    accepts_any_pod: NodeSet,
     /// Nodes that accept pending pods and pods of nodes already being removed. A superset of `accepts_any_pod`.
-    takes_some: NodeSet,
+    accepts_pending_pods: NodeSet,
     /// Pods that need a node regardless of which nodes are removed.
-    always: Vec<PodId>,
+    unplaced_pods: Vec<PodId>,
     /// The `unplaced_pods` that fit on existing nodes, computed lazily. The others do not block removal in a node group.
     placeable: Option<Vec<PodId>>,
     /// Volumes attached by simulated placements.
@@ -114,7 +114,7 @@ pub(crate) struct Simulator<'a> {
     /// For each set of pod claims, the nodes known to lack the devices. Only used if placements are never undone.
     lacks_devices: Option<HashMap<u32, NodeSet>>,
     /// A device selector of the most recently tried pod failed to evaluate, so a new node would not help.
-    is_given_up: bool,
+    selector_failed: bool,
     /// Nodes removed by committed commands.
     gone: Vec<NodeId>,
     /// The number of nodes launched by committed commands.
@@ -124,7 +124,7 @@ pub(crate) struct Simulator<'a> {
     /// The nodes that the current simulation removes.
     removed: Vec<NodeId>,
     /// The removed nodes include a Karpenter node. Only then do Karpenter's rules apply and can a node be launched.
-    is_karpenters: bool,
+    uses_karpenter_rules: bool,
     /// The placements of the current simulation.
     placed: Vec<(PodId, Place)>,
     /// The devices allocated in the current simulation.
@@ -142,22 +142,23 @@ pub(crate) struct Simulator<'a> {
 impl<'a> Simulator<'a> {
     pub(crate) fn new(cluster: &'a Cluster) -> Self {
         let nodes = &cluster.nodes;
-        let takes_some = NodeSet::of(nodes.len(), |node| !nodes[node].is_deleting);
+        let takes_some = NodeSet::from_fn(nodes.len(), |node| !nodes[node].is_deleting);
         let mut takes_all = takes_some.clone();
-        takes_all.subtract(&NodeSet::of(nodes.len(), |node| nodes[node].is_settling));
-        let moves_anyway =
-            |pod: &Pod| pod.is_waiting || (pod.moves_anyway && pod.node.is_some_and(|node| nodes[node].is_deleting));
+        takes_all.subtract(&NodeSet::from_fn(nodes.len(), |node| nodes[node].is_settling));
+        let moves_anyway = |pod: &Pod| {
+            pod.is_provisionable || (pod.moves_on_drain && pod.node.is_some_and(|node| nodes[node].is_deleting))
+        };
         let always = cluster.pods.iter_enumerated().filter(|(_, pod)| moves_anyway(pod)).map(|(number, _)| number);
         Self {
             cluster,
-            free: Free::new(cluster.free.clone(), cluster.resources.len()),
+            free: FreeResources::new(cluster.free.clone(), cluster.resources.len()),
             counts: cluster.topology.counts.clone(),
             levels: vec![[None, None]; cluster.shapes.len()],
-            takes_all,
-            takes_some,
-            always: always.collect(),
+            accepts_any_pod: takes_all,
+            accepts_pending_pods: takes_some,
+            unplaced_pods: always.collect(),
             placeable: None,
-            is_karpenters: false,
+            uses_karpenter_rules: false,
             bounds: Bounds::default(),
             removed: Vec::new(),
             launched: 0,
@@ -169,7 +170,7 @@ impl<'a> Simulator<'a> {
             with_ports: HashMap::new(),
             claims: Claims::new(cluster),
             lacks_devices: None,
-            is_given_up: false,
+            selector_failed: false,
             grants: Vec::new(),
             new_node: None,
             open: NodeSet::default(),
@@ -177,26 +178,29 @@ impl<'a> Simulator<'a> {
     }
 
     /// Restricts where pods can be placed.
-    pub(crate) fn limit(&mut self, limits: PlacementLimits) {
+    pub(crate) fn set_limits(&mut self, limits: PlacementLimits) {
         let PlacementLimits { destinations, isolation, keeps_claims, avoids_empty_nodes, only_deletes } = limits;
         let (cluster, nodes) = (self.cluster, &self.cluster.nodes);
         // A replacement node accepts the pods that it was launched for, as it did in the plan.
         let of_pool = |pool: PoolId| {
-            NodeSet::of(nodes.len(), |node| nodes[node].pool == Some(pool) || nodes[node].is_replacement)
+            NodeSet::from_fn(nodes.len(), |node| nodes[node].pool == Some(pool) || nodes[node].is_replacement)
         };
         let may_go_as_empty = |node: &crate::cluster::Node| {
-            node.is_managed && node.kept_by.is_none() && !node.is_replacement && cluster.disruption_cost(node) <= 1.0
+            node.is_managed
+                && node.blocking_annotation.is_none()
+                && !node.is_replacement
+                && cluster.disruption_cost(node) <= 1.0
         };
-        let avoided = avoids_empty_nodes.then(|| NodeSet::of(nodes.len(), |node| may_go_as_empty(&nodes[node])));
+        let avoided = avoids_empty_nodes.then(|| NodeSet::from_fn(nodes.len(), |node| may_go_as_empty(&nodes[node])));
         let pools = (destinations == Destinations::NodePool).then(|| cluster.pools.ids().map(of_pool).collect());
         self.bounds = Bounds { pools, isolation, keeps_claims, avoided, only_deletes };
     }
 
     /// Makes a simulation's result permanent: removes `nodes` and places their pods for all later simulations.
-    pub(crate) fn carry_out(&mut self, nodes: &[NodeId], fit: &Fit) {
+    pub(crate) fn commit(&mut self, nodes: &[NodeId], fit: &Fit) {
         for node in nodes {
-            self.takes_some.remove(*node);
-            self.takes_all.remove(*node);
+            self.accepts_pending_pods.remove(*node);
+            self.accepts_any_pod.remove(*node);
         }
         fit.moves.iter().for_each(|(pod, _)| self.claims.release(self.cluster, *pod));
         for (pod, grant) in &fit.grants {
@@ -207,27 +211,27 @@ impl<'a> Simulator<'a> {
                 self.count(*pod, node, -1);
             }
             match (place, &fit.new_node) {
-                (Place::Node(node), _) => self.put(*pod, *node),
-                (Place::NewNode, Some(node)) => self.count_on(node, *pod),
+                (Place::Node(node), _) => self.bind(*pod, *node),
+                (Place::NewNode, Some(node)) => self.count_on_new_node(node, *pod),
                 (Place::NewNode, None) => {}
             }
         }
         if let Some(node) = &fit.new_node {
-            fit.also_on_new_node.iter().for_each(|pod| self.count_on(node, *pod));
-            self.always.retain(|pod| !fit.also_on_new_node.contains(pod));
+            fit.also_on_new_node.iter().for_each(|pod| self.count_on_new_node(node, *pod));
+            self.unplaced_pods.retain(|pod| !fit.also_on_new_node.contains(pod));
             self.launched += 1;
         }
         self.placeable = None;
         self.gone.extend_from_slice(nodes);
         // Discard the undo logs.
-        self.claims.keep();
+        self.claims.commit();
         self.counted.clear();
         self.attachments.clear();
         self.placed.clear();
     }
 
     /// Simulates removing these nodes, and then restores the previous state.
-    pub(crate) fn remove(&mut self, nodes: &[NodeId]) -> Result<Fit, Failure> {
+    pub(crate) fn simulate_removal(&mut self, nodes: &[NodeId]) -> Result<Fit, Failure> {
         let outcome = self.run(nodes);
         let fit = outcome.map(|()| {
             let is_moved = |(pod, _): &&(PodId, Place)| {
@@ -244,18 +248,18 @@ impl<'a> Simulator<'a> {
     }
 
     /// Explains why a pod cannot be placed if these nodes are removed.
-    pub(crate) fn explain(&mut self, nodes: &[NodeId], pod: PodId) -> Why {
+    pub(crate) fn explain(&mut self, nodes: &[NodeId], pod: PodId) -> ReasonDetail {
         let _ = self.run(nodes);
-        let why = self.why(pod);
+        let why = self.explain_pod(pod);
         self.undo();
         why
     }
 
     /// Returns the first pod that needs a new node if these nodes are removed, and why no existing node accepts it.
-    pub(crate) fn first_on_new_node(&mut self, nodes: &[NodeId]) -> Option<(PodId, Why)> {
+    pub(crate) fn first_on_new_node(&mut self, nodes: &[NodeId]) -> Option<(PodId, ReasonDetail)> {
         let _ = self.run(nodes);
         let first = self.placed.iter().find(|(_, place)| *place == Place::NewNode).map(|(pod, _)| *pod);
-        let found = first.map(|pod| (pod, self.why(pod)));
+        let found = first.map(|pod| (pod, self.explain_pod(pod)));
         self.undo();
         found
     }
@@ -269,12 +273,12 @@ impl<'a> Simulator<'a> {
     fn run(&mut self, nodes: &[NodeId]) -> Result<(), Failure> {
         let cluster = self.cluster;
         let mut pools = nodes.iter().filter_map(|node| cluster.nodes[*node].pool);
-        self.is_karpenters = pools.any(|pool| cluster.pools[pool].kind == PoolKind::NodePool);
-        let mut pods = if self.is_karpenters { self.always.clone() } else { self.placeable() };
+        self.uses_karpenter_rules = pools.any(|pool| cluster.pools[pool].kind == PoolKind::NodePool);
+        let mut pods = if self.uses_karpenter_rules { self.unplaced_pods.clone() } else { self.placeable() };
         self.removed.extend_from_slice(nodes);
         for node in nodes {
-            self.takes_some.remove(*node);
-            self.takes_all.remove(*node);
+            self.accepts_pending_pods.remove(*node);
+            self.accepts_any_pod.remove(*node);
             let movable = cluster.nodes[*node].pods.iter();
             pods.extend(movable.filter(|pod| cluster.pods[**pod].is_movable));
         }
@@ -292,7 +296,7 @@ impl<'a> Simulator<'a> {
 
     fn placeable(&mut self) -> Vec<PodId> {
         let pods = self.placeable.take().unwrap_or_else(|| {
-            let mut pods = self.always.clone();
+            let mut pods = self.unplaced_pods.clone();
             pods.retain(|pod| self.place(*pod).is_ok());
             self.undo();
             pods
@@ -324,7 +328,7 @@ impl<'a> Simulator<'a> {
 
     /// Returns whether the pod was already unschedulable, and so can remain pending.
     fn may_wait(&self, pod: PodId) -> bool {
-        self.cluster.pods[pod].is_waiting
+        self.cluster.pods[pod].is_provisionable
     }
 
     /// Returns whether later placements could satisfy the pod's affinity or topology spread constraints.
@@ -335,23 +339,24 @@ impl<'a> Simulator<'a> {
 
     fn place(&mut self, pod: PodId) -> Result<(), Cause> {
         let of = &self.cluster.pods[pod];
-        if (self.has_claims(pod) && self.bounds.keeps_claims) || self.lacks_an_object(pod).is_some() {
+        if (self.has_claims(pod) && self.bounds.keeps_claims) || self.unresolved_dependency(pod).is_some() {
             return Err(Cause::NoPlace);
         }
         // By default, Karpenter launches no node for a pending pod with ResourceClaims.
-        let may_launch = self.is_karpenters && !self.bounds.only_deletes && !(of.is_waiting && self.has_claims(pod));
+        let may_launch =
+            self.uses_karpenter_rules && !self.bounds.only_deletes && !(of.is_provisionable && self.has_claims(pod));
         let levels = self.levels_of(of.shape);
         for level in &*levels {
-            if let Some(node) = self.find(pod, level) {
+            if let Some(node) = self.find_node(pod, level) {
                 // A pod that is pending or already being evicted can wait for the node to initialize.
-                if !self.cluster.nodes[node].is_initialized && !self.moves_anyway(of) && !of.is_waiting {
+                if !self.cluster.nodes[node].is_initialized && !self.is_on_deleting_node(of) && !of.is_provisionable {
                     return Err(Cause::NotStarted(node));
                 }
-                self.put(pod, node);
+                self.bind(pod, node);
                 self.claim_on(pod, node);
                 return Ok(());
             }
-            if may_launch && !self.is_given_up && self.put_on_new_node(pod, level)? {
+            if may_launch && !self.selector_failed && self.put_on_new_node(pod, level)? {
                 return Ok(());
             }
         }
@@ -359,20 +364,21 @@ impl<'a> Simulator<'a> {
     }
 
     /// Returns why a pod cannot be scheduled on any node, if one of its ResourceClaims or volumes is unusable.
-    fn lacks_an_object(&self, pod: PodId) -> Option<Why> {
+    fn unresolved_dependency(&self, pod: PodId) -> Option<ReasonDetail> {
         let volumes = self.cluster.pods[pod].volumes;
-        let problem = volumes.and_then(|of| self.cluster.volumes.of_pods[of as usize].problem.as_ref());
-        let of_volumes = problem.map(|problem| Why { reason: Reason::VolumeNotFound, message: problem.to_string() });
+        let problem = volumes.and_then(|of| self.cluster.volumes.by_pod[of as usize].problem.as_ref());
+        let of_volumes =
+            problem.map(|problem| ReasonDetail { reason: Reason::VolumeNotFound, message: problem.to_string() });
         self.claims_of(pod).and_then(|claims| Some(claims.not_found()?.1)).or(of_volumes)
     }
 
     fn levels_of(&mut self, shape: u32) -> Rc<[Level]> {
-        let levels = &mut self.levels[shape as usize][usize::from(self.is_karpenters)];
-        Rc::clone(levels.get_or_insert_with(|| level::levels(self.cluster, shape, self.is_karpenters).into()))
+        let levels = &mut self.levels[shape as usize][usize::from(self.uses_karpenter_rules)];
+        Rc::clone(levels.get_or_insert_with(|| level::levels(self.cluster, shape, self.uses_karpenter_rules).into()))
     }
 
     /// Returns whether the pod's node is already being removed.
-    fn moves_anyway(&self, pod: &Pod) -> bool {
+    fn is_on_deleting_node(&self, pod: &Pod) -> bool {
         pod.node.is_some_and(|node| self.cluster.nodes[node].is_deleting)
     }
 }

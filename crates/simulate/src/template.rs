@@ -13,7 +13,7 @@ use jiff::Timestamp;
 pub use report::{NoRoom, NodeTemplate, TemplateDevice, TemplatePod, TemplateReport, TemplateTaint};
 
 pub use crate::cluster::daemons::PodSource;
-pub use crate::fresh::words::{AllocatedDevice, Unpredictable};
+pub use crate::fresh::output::{AllocatedDevice, Unpredictable};
 
 use crate::builder::{Builder, Purpose};
 use crate::cluster::expression::{Expression, Labels};
@@ -21,16 +21,16 @@ use crate::cluster::offers::Template;
 use crate::cluster::overhead::DaemonOverhead;
 use crate::cluster::requirement::Requirements;
 use crate::cluster::{Cluster, Options, Taint};
-use crate::fresh::carried::{Empty, FreshNodeSpec, Predictor};
-use crate::fresh::model::Model;
-use crate::fresh::{PredictorInput, price, words};
+use crate::fresh::predictor::{EmptyNode, NewNodeSpec, Predictor};
+use crate::fresh::reference_node::ReferenceNode;
+use crate::fresh::{PredictorInput, output, price};
 use crate::ids::{NodeId, PoolId};
 use crate::names::{Name, Names};
 use crate::not_found::NotFound;
-use crate::unread::{self, Needs};
+use crate::unread::{self, QueryKind};
 
 /// The maximum number of pools that an error message lists.
-const NAMED_POOLS: usize = 20;
+const MAX_LISTED_POOLS: usize = 20;
 
 /// The pool or node for which a template is requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,12 +40,12 @@ enum Subject {
 }
 
 /// A predicted new node, with interned names.
-struct Predicted {
+struct PredictedNode {
     pool: Option<PoolId>,
     /// The reference node. `None` if the prediction is based on the NodePool and an instance type.
-    model: Option<Model>,
+    model: Option<ReferenceNode>,
     instance_type: Option<Name>,
-    likeness: FreshNodeSpec,
+    node_spec: NewNodeSpec,
     /// `None` if no instance type is known.
     allocatable: Option<Box<[i64]>>,
     carried: DaemonOverhead,
@@ -61,33 +61,33 @@ pub fn templates(
     let (mut cluster, rest) = builder.finish_for(Purpose::Fit, now, options);
     let subjects: Vec<Subject> = match names {
         [] => cluster.pools.ids().map(Subject::Pool).collect(),
-        names => names.iter().map(|name| subject(&cluster, name)).collect::<Result<_, _>>()?,
+        names => names.iter().map(|name| resolve_subject(&cluster, name)).collect::<Result<_, _>>()?,
     };
     let predicted = predict(&mut cluster, &rest, &subjects);
-    let published = crate::fresh::published::Published::new(&rest.devices);
+    let published = crate::fresh::published::PublishedDevices::new(&rest.devices);
     let mut unpredictable = BTreeSet::new();
     let mut templates = Vec::new();
     for one in &predicted {
         let pool = one.pool.map(|pool| cluster.pool_name(pool));
-        unpredictable.extend(words::all_unpredictable(&cluster.names, pool, &one.carried));
+        unpredictable.extend(output::all_unpredictable(&cluster.names, pool, &one.carried));
         let differences = differences::differences(&cluster, &published, one);
         templates.push(NodeTemplate { differences, ..describe::describe(&cluster, &rest, one) });
     }
-    let mut unread = unread::unread(&cluster, Needs::Template);
+    let mut unread = unread::unread(&cluster, QueryKind::Template);
     unread.extend(predicted.iter().any(|one| one.allocatable.is_none()).then(unread::instance_types));
     Ok(TemplateReport { templates, unpredictable: unpredictable.into_iter().collect(), unread })
 }
 
 /// Resolves a name to a pool or, if no pool has that name, to a node.
-fn subject(cluster: &Cluster, name: &str) -> Result<Subject, NotFound> {
+fn resolve_subject(cluster: &Cluster, name: &str) -> Result<Subject, NotFound> {
     let pools = cluster.pool_names();
     let pool = cluster.pools.position(|pool| cluster.text(pool.name) == name).map(Subject::Pool);
-    let node = || cluster.nodes.position(|node| node.is_there && cluster.text(node.name) == name);
+    let node = || cluster.nodes.position(|node| node.has_node_object && cluster.text(node.name) == name);
     pool.or_else(|| node().map(Subject::Node)).ok_or_else(|| {
         let known = match pools.len() {
             0 => "no pools were found (see --group-label)".to_owned(),
-            1..=NAMED_POOLS => format!("known pools: {}", pools.join(", ")),
-            _ => format!("known pools include: {}", pools[..NAMED_POOLS].join(", ")),
+            1..=MAX_LISTED_POOLS => format!("known pools: {}", pools.join(", ")),
+            _ => format!("known pools include: {}", pools[..MAX_LISTED_POOLS].join(", ")),
         };
         NotFound(format!(
             "pool or node {name} not found; {known}. For a node group that is scaled to zero, pass an earlier dump or \
@@ -96,19 +96,19 @@ fn subject(cluster: &Cluster, name: &str) -> Result<Subject, NotFound> {
     })
 }
 
-fn predict(cluster: &mut Cluster, rest: &PredictorInput, subjects: &[Subject]) -> Vec<Predicted> {
+fn predict(cluster: &mut Cluster, rest: &PredictorInput, subjects: &[Subject]) -> Vec<PredictedNode> {
     let sources: Vec<Source> = subjects.iter().filter_map(|subject| source(cluster, *subject)).collect();
     let mut predictor = Predictor::new(cluster, rest);
     let predicted = sources.into_iter().map(|source| {
         let Source { pool, model, of_pool } = source;
         let stem = pool.map(|pool| predictor.pools[pool].name);
         let stem = stem.or_else(|| Some(predictor.nodes[model.as_ref()?.node].name)).unwrap_or(Name::NONE);
-        let name = words::fresh_name(predictor.names.text(stem), 1);
+        let name = output::new_node_name(predictor.names.text(stem), 1);
         let name = predictor.names.intern(&name);
         let (names, nodes) = (&mut *predictor.names, predictor.nodes);
         let of_object = pool.and_then(|pool| predictor.pools[pool].object.as_ref());
-        let taints =
-            of_object.map(|pool| pool.spec.template.spec.taints.iter().map(|taint| Taint::of(names, taint)).collect());
+        let taints = of_object
+            .map(|pool| pool.spec.template.spec.taints.iter().map(|taint| Taint::from_object(names, taint)).collect());
         let taints = taints.or_else(|| Some(model.as_ref()?.taints(names, nodes))).unwrap_or_default();
         let static_pods = model.as_ref().map(|model| predictor.static_pods(model)).unwrap_or_default();
         let (model, mut labels, instance_type, allocatable) = match (of_pool, model) {
@@ -123,13 +123,13 @@ fn predict(cluster: &mut Cluster, rest: &PredictorInput, subjects: &[Subject]) -
         labels.retain(|(key, _)| *key != host);
         labels.push((host, name));
         labels.sort_unstable();
-        let likeness = FreshNodeSpec { name, labels: labels.into(), taints };
+        let likeness = NewNodeSpec { name, labels: labels.into(), taints };
         let machine = predictor.machine(model.as_ref(), instance_type);
         let boundless = vec![i64::MAX; predictor.resources.len()];
         let matches = |names: &Names, term: &[Expression]| likeness.matches(names, term);
-        let empty = Empty { allocatable: allocatable.as_deref().unwrap_or(&boundless), machine, matches: &matches };
-        let carried = predictor.carry(&empty, &static_pods, &predictor.daemon_sets(&likeness, model.as_ref()));
-        Some(Predicted { pool, model, instance_type, likeness, allocatable, carried })
+        let empty = EmptyNode { allocatable: allocatable.as_deref().unwrap_or(&boundless), machine, matches: &matches };
+        let carried = predictor.place_daemons(&empty, &static_pods, &predictor.daemon_sets(&likeness, model.as_ref()));
+        Some(PredictedNode { pool, model, instance_type, node_spec: likeness, allocatable, carried })
     });
     predicted.flatten().collect()
 }
@@ -137,13 +137,13 @@ fn predict(cluster: &mut Cluster, rest: &PredictorInput, subjects: &[Subject]) -
 /// The inputs from which a template is predicted.
 struct Source {
     pool: Option<PoolId>,
-    model: Option<Model>,
+    model: Option<ReferenceNode>,
     /// Set if the NodePool is a better source than any of its nodes.
-    of_pool: Option<OfPool>,
+    of_pool: Option<NodePoolLaunch>,
 }
 
 /// The node that a NodePool would launch first.
-struct OfPool {
+struct NodePoolLaunch {
     labels: Labels,
     instance_type: Option<Name>,
     allocatable: Option<Box<[i64]>>,
@@ -153,17 +153,17 @@ fn source(cluster: &Cluster, subject: Subject) -> Option<Source> {
     let number = match subject {
         Subject::Node(node) => {
             let pool = cluster.nodes[node].pool;
-            let others = pool.and_then(|pool| Model::of_pool(&cluster.names, &cluster.nodes, pool));
+            let others = pool.and_then(|pool| ReferenceNode::for_pool(&cluster.names, &cluster.nodes, pool));
             let others = others.into_iter().flat_map(|model| model.peers).filter(|other| *other != node);
             let others = others.filter(|other| cluster.nodes[*other].is_healthy());
-            let model = Model { node, peers: [node].into_iter().chain(others).collect() };
+            let model = ReferenceNode { node, peers: [node].into_iter().chain(others).collect() };
             return Some(Source { pool, model: Some(model), of_pool: None });
         }
         Subject::Pool(number) => number,
     };
-    let model = Model::of_pool(&cluster.names, &cluster.nodes, number);
+    let model = ReferenceNode::for_pool(&cluster.names, &cluster.nodes, number);
     let of_node_pools = cluster.offers.templates.iter().chain(&cluster.offers.without_types);
-    let template = of_node_pools.into_iter().find(|template| template.pool == number && !template.is_of_group);
+    let template = of_node_pools.into_iter().find(|template| template.pool == number && !template.is_node_group);
     let of_pool = template.map(|template| first_launched(cluster, template)).filter(|of_pool| match &model {
         Some(model) => !cluster.nodes[model.node].is_healthy() && of_pool.allocatable.is_some(),
         None => true,
@@ -172,14 +172,14 @@ fn source(cluster: &Cluster, subject: Subject) -> Option<Source> {
 }
 
 /// Chooses the cheapest instance type that fits the DaemonSet and static pods, and its cheapest offering.
-fn first_launched(cluster: &Cluster, template: &Template) -> OfPool {
+fn first_launched(cluster: &Cluster, template: &Template) -> NodePoolLaunch {
     let one = |number: u32| &cluster.offers.types[number as usize];
     let mut types: Vec<u32> = template.types.iter().map(|(number, _)| *number).collect();
-    price::by_price(cluster, &template.requirements, &mut types);
+    price::sort_by_price(cluster, &template.requirements, &mut types);
     let pending = |number: &&u32| {
         let carried = template.types.iter().filter(|(other, _)| other == *number);
-        let pods = carried.flat_map(|(_, carried)| &template.carried[*carried as usize].pods);
-        pods.filter(|(_, outcome)| !outcome.takes_room()).count()
+        let pods = carried.flat_map(|(_, carried)| &template.overheads[*carried as usize].pods);
+        pods.filter(|(_, outcome)| !outcome.uses_resources()).count()
     };
     let chosen = types.iter().min_by_key(pending).map(|number| one(*number));
     let mut all: Requirements = template.requirements.clone();
@@ -199,7 +199,7 @@ fn first_launched(cluster: &Cluster, template: &Template) -> OfPool {
     // Every kubelet sets the OS label, and DaemonSets select on it. Assume Linux if the pool does not specify an OS.
     let os = cluster.names.find("kubernetes.io/os").zip(cluster.names.find("linux"));
     labels.extend(os.filter(|(key, _)| all.get(*key).is_none()));
-    OfPool {
+    NodePoolLaunch {
         labels: labels.into(),
         instance_type: chosen.map(|chosen| chosen.name),
         allocatable: chosen.map(|chosen| chosen.allocatable.clone()),

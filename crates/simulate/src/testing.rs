@@ -210,7 +210,7 @@ impl Scene {
         builder.instance_types(self.types.clone());
         builder.karpenter_metrics(self.metrics.clone());
         for object in &self.objects {
-            builder.take(object_of(object));
+            builder.add_object(object_of(object));
         }
         builder
     }
@@ -221,10 +221,10 @@ impl Scene {
 
     /// Runs `fit` for all pending pods.
     pub(crate) fn fit(&self) -> FitReport {
-        self.ask(FitQuery::default())
+        self.fit_query(FitQuery::default())
     }
 
-    pub(crate) fn ask(&self, question: FitQuery) -> FitReport {
+    pub(crate) fn fit_query(&self, question: FitQuery) -> FitReport {
         fit(self.builder(), now(), self.options.clone(), question).unwrap()
     }
 

@@ -18,7 +18,7 @@ pub struct Unread {
 
 /// The query that is run on a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Needs {
+pub(crate) enum QueryKind {
     Plan,
     Fit,
     Template,
@@ -28,10 +28,10 @@ pub(crate) enum Needs {
 type Row = (Kind, bool, &'static str);
 
 /// Returns the missing kinds that affect the result.
-pub(crate) fn unread(cluster: &Cluster, needs: Needs) -> Vec<Unread> {
-    let own = if needs == Needs::Plan { of_plans(cluster) } else { of_fresh_nodes(cluster) };
-    let rows = own.into_iter().chain(of_placements(cluster, needs)).chain(of_devices(cluster, needs));
-    let mut rows: Vec<Row> = rows.filter(|(kind, matters, _)| *matters && !cluster.seen.contains(kind)).collect();
+pub(crate) fn unread(cluster: &Cluster, needs: QueryKind) -> Vec<Unread> {
+    let own = if needs == QueryKind::Plan { plan_rows(cluster) } else { new_node_rows(cluster) };
+    let rows = own.into_iter().chain(placement_rows(cluster, needs)).chain(device_rows(cluster, needs));
+    let mut rows: Vec<Row> = rows.filter(|(kind, matters, _)| *matters && !cluster.read_kinds.contains(kind)).collect();
     // List the least important kinds last.
     rows.sort_by_key(|(kind, ..)| match kind {
         Kind::Event => 1,
@@ -53,7 +53,7 @@ fn has_karpenter(cluster: &Cluster) -> bool {
     cluster.pools.iter().any(|pool| pool.kind == PoolKind::NodePool)
 }
 
-fn of_plans(cluster: &Cluster) -> Vec<Row> {
+fn plan_rows(cluster: &Cluster) -> Vec<Row> {
     let has_karpenter = has_karpenter(cluster);
     vec![
         (Kind::Node, true, "there are no nodes to consolidate"),
@@ -70,9 +70,9 @@ fn of_plans(cluster: &Cluster) -> Vec<Row> {
     ]
 }
 
-fn of_fresh_nodes(cluster: &Cluster) -> Vec<Row> {
+fn new_node_rows(cluster: &Cluster) -> Vec<Row> {
     let has_karpenter = has_karpenter(cluster);
-    let admitted = |kind, message| (kind, cluster.admitted_by.contains(&kind), message);
+    let admitted = |kind, message| (kind, cluster.admission_kinds.contains(&kind), message);
     vec![
         (Kind::Node, true, "new nodes are predicted from NodePools only"),
         (Kind::Pod, true, "every node is treated as empty"),
@@ -93,20 +93,20 @@ fn of_fresh_nodes(cluster: &Cluster) -> Vec<Row> {
     ]
 }
 
-fn of_placements(cluster: &Cluster, needs: Needs) -> Vec<Row> {
+fn placement_rows(cluster: &Cluster, needs: QueryKind) -> Vec<Row> {
     let is_placed = |pod: &&crate::cluster::Pod| match needs {
-        Needs::Plan => true,
-        Needs::Fit => pod.asked != crate::cluster::FitTarget::No,
-        Needs::Template => false,
+        QueryKind::Plan => true,
+        QueryKind::Fit => pod.fit_target != crate::cluster::FitTarget::No,
+        QueryKind::Template => false,
     };
     let has_volumes = cluster.pods.iter().filter(is_placed).any(|pod| pod.volumes.is_some());
-    let has_selectors = needs != Needs::Template
+    let has_selectors = needs != QueryKind::Template
         && cluster.shapes.iter().any(|shape| {
             let terms = shape.affinity.iter().chain(&shape.anti_affinity);
             terms.into_iter().any(|term| term.selector.namespace_selector.is_some())
         });
     let without_volumes = match needs {
-        Needs::Plan => "volume topology is unknown, so pods with PersistentVolumeClaims are not moved",
+        QueryKind::Plan => "volume topology is unknown, so pods with PersistentVolumeClaims are not moved",
         _ => "volume topology is unknown, so pods with PersistentVolumeClaims may be reported as unschedulable",
     };
     vec![
@@ -123,15 +123,15 @@ fn of_placements(cluster: &Cluster, needs: Needs) -> Vec<Row> {
     ]
 }
 
-fn of_devices(cluster: &Cluster, needs: Needs) -> Vec<Row> {
+fn device_rows(cluster: &Cluster, needs: QueryKind) -> Vec<Row> {
     let of_pods = cluster.pods.iter().flat_map(|pod| &pod.claim_names);
     let named: Vec<&ClaimName> = of_pods.chain(cluster.daemons.iter().flat_map(|daemon| &daemon.claim_names)).collect();
-    let has_claims = !named.is_empty() || !cluster.devices.of_pods.is_empty();
-    let has_classes = cluster.seen.contains(&Kind::DeviceClass);
+    let has_claims = !named.is_empty() || !cluster.devices.pod_claims.is_empty();
+    let has_classes = cluster.read_kinds.contains(&Kind::DeviceClass);
     vec![
         (
             Kind::ResourceSlice,
-            has_claims || (needs == Needs::Template && has_classes),
+            has_claims || (needs == QueryKind::Template && has_classes),
             "nodes are assumed to have no devices",
         ),
         (Kind::DeviceClass, has_claims, "no ResourceClaim can be allocated"),

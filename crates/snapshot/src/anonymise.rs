@@ -24,9 +24,9 @@ trait Rename {
 
 /// The first pass, which collects names without changing them.
 #[derive(Default)]
-struct Collected(BTreeSet<String>);
+struct NameCollector(BTreeSet<String>);
 
-impl Rename for Collected {
+impl Rename for NameCollector {
     fn name(&mut self, name: &str) -> String {
         if !self.0.contains(name) {
             self.0.insert(name.to_owned());
@@ -36,19 +36,19 @@ impl Rename for Collected {
 }
 
 /// The second pass, which replaces each name with its number.
-struct Numbered {
+struct NumberedNames {
     numbers: HashMap<String, usize>,
     width: usize,
 }
 
-impl From<Collected> for Numbered {
-    fn from(Collected(names): Collected) -> Self {
+impl From<NameCollector> for NumberedNames {
+    fn from(NameCollector(names): NameCollector) -> Self {
         let width = names.len().to_string().len();
         Self { numbers: names.into_iter().zip(1..).collect(), width }
     }
 }
 
-impl Rename for Numbered {
+impl Rename for NumberedNames {
     fn name(&mut self, name: &str) -> String {
         let number = self.numbers.get(name).copied().unwrap_or_default();
         format!("n{number:0width$}", width = self.width)
@@ -61,29 +61,29 @@ impl Cluster {
     /// # Errors
     /// Fails if the cluster contains a Belay configuration that cannot be parsed.
     pub fn anonymised(mut self) -> Result<Self, ReadError> {
-        self.rename().map_err(|trouble| trouble.of("the input"))?;
+        self.rename().map_err(|trouble| trouble.in_file("the input"))?;
         Ok(self)
     }
 
     fn rename(&mut self) -> Result<(), LineError> {
-        let (mut names, mut claims) = (Collected::default(), Claims::default());
+        let (mut names, mut claims) = (NameCollector::default(), Claims::default());
         for (kind, json) in self.objects.lines() {
             let mut object = parsed(json)?;
-            claims.note(kind, &object);
+            claims.record(kind, &object);
             fields::rename(kind, &mut object, &mut names);
         }
-        for configuration in &self.about.configurations {
+        for configuration in &self.info.configurations {
             configuration::renamed(configuration, &mut names).map_err(Cause::Malformed)?;
         }
 
-        let mut names = Numbered::from(names);
-        for configuration in &mut self.about.configurations {
+        let mut names = NumberedNames::from(names);
+        for configuration in &mut self.info.configurations {
             *configuration = configuration::renamed(configuration, &mut names).map_err(Cause::Malformed)?;
         }
         let mut renamed = Store::default();
         for (kind, json) in std::mem::take(&mut self.objects).into_lines() {
             let mut object = parsed(&json)?;
-            let claim = claims.of(kind, &object).cloned();
+            let claim = claims.find(kind, &object).cloned();
             fields::rename(kind, &mut object, &mut names);
             if let Some(claim) = claim {
                 claim.rename(kind, &mut object, &mut names);
@@ -91,9 +91,9 @@ impl Cluster {
             let text = |key: &str| object["metadata"][key].as_str().unwrap_or_default();
             renamed.add(Entry::new(kind, object.to_string(), text("namespace"), text("name")))?;
         }
-        renamed.settle();
+        renamed.sort_and_dedup();
         self.objects = renamed;
-        let header = self.about.header.get_or_insert_with(|| Header::new(None));
+        let header = self.info.header.get_or_insert_with(|| Header::new(None));
         header.anonymised = true;
         // The API server's error messages include the user name.
         header.unread.iter_mut().for_each(|unread| "could not be read".clone_into(&mut unread.message));

@@ -13,7 +13,7 @@ use super::workload::Manifest;
 use super::{Configuration, Header};
 
 /// Batch size in bytes. A batch below one eighth of this uses one thread, because starting more would take longer.
-const FULL: usize = 8 << 20;
+const BATCH_BYTES: usize = 8 << 20;
 
 /// A decoded object in its stored form.
 #[derive(Debug)]
@@ -48,13 +48,13 @@ impl Batch {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.text.len() >= FULL
+        self.text.len() >= BATCH_BYTES
     }
 
     /// Decodes and clears the batch. Returns the objects in input order, or the first error.
     pub(super) fn read(&mut self) -> Result<Vec<Decoded>, LineError> {
         let cores =
-            if self.text.len() < FULL / 8 { 1 } else { thread::available_parallelism().map_or(1, NonZero::get) };
+            if self.text.len() < BATCH_BYTES / 8 { 1 } else { thread::available_parallelism().map_or(1, NonZero::get) };
         let text = self.text.as_str();
         let mut parts = self.items.chunks(self.items.len().div_ceil(cores).max(1));
         let first = parts.next().unwrap_or_default();
@@ -81,18 +81,23 @@ impl Batch {
 fn read_part(text: &str, items: &[Item]) -> Result<Vec<Decoded>, LineError> {
     let read = |item: &Item| {
         let text = text.get(item.begin..item.end).unwrap_or_default();
-        keep(text, item.syntax, item.read_as, item.line).transpose()
+        decode_for_storage(text, item.syntax, item.read_as, item.line).transpose()
     };
     items.iter().filter_map(read).collect()
 }
 
 /// Decodes an object into its stored form. Returns `None` if the object is ignored.
-pub(super) fn keep(text: &str, syntax: Syntax, read_as: ReadAs, line: u64) -> Result<Option<Decoded>, LineError> {
-    use super::decode::Found::{Configuration, Header, Manifest, Object};
+pub(super) fn decode_for_storage(
+    text: &str,
+    syntax: Syntax,
+    read_as: ReadAs,
+    line: u64,
+) -> Result<Option<Decoded>, LineError> {
+    use super::decode::Parsed::{Configuration, Header, Manifest, Object};
     let found = decode(text, syntax, read_as).map_err(|(inner, cause)| LineError::at(line + inner - 1, cause))?;
     Ok(match found {
         Some(Object(object)) => {
-            let entry = Entry::of(&object).map_err(|cause| LineError::at(line, cause))?;
+            let entry = Entry::from_object(&object).map_err(|cause| LineError::at(line, cause))?;
             Some(Decoded::Object(entry))
         }
         Some(Configuration(configuration)) => Some(Decoded::Configuration(configuration)),

@@ -27,7 +27,7 @@ pub(super) const CONFIG_KEY: &str = "config.yaml";
 
 /// A parsed object.
 #[derive(Debug)]
-pub(super) enum Found {
+pub(super) enum Parsed {
     /// A cluster object that the planner reads.
     Object(Object),
     /// An object from a manifest.
@@ -54,14 +54,14 @@ pub(super) fn type_of(text: &str, syntax: Syntax) -> Result<TypeMeta, Malformed>
     let mut found = TypeMeta::default();
     // The visitor aborts with an error as soon as both are known.
     let is_whole = match syntax {
-        Syntax::Flow => Head(&mut found).deserialize(&mut serde_json::Deserializer::from_str(text)).is_ok(),
-        Syntax::Block => plain::read(text, Head(&mut found)).is_ok(),
+        Syntax::Flow => TypeMetaVisitor(&mut found).deserialize(&mut serde_json::Deserializer::from_str(text)).is_ok(),
+        Syntax::Block => plain::read(text, TypeMetaVisitor(&mut found)).is_ok(),
     };
     if is_whole || found.is_complete() {
         return Ok(found);
     }
     found = TypeMeta::default();
-    let slow = full_yaml::read(text, Head(&mut found));
+    let slow = full_yaml::read(text, TypeMetaVisitor(&mut found));
     match slow {
         Err(wrong) if !found.is_complete() => Err(wrong),
         _ => Ok(found),
@@ -69,7 +69,7 @@ pub(super) fn type_of(text: &str, syntax: Syntax) -> Result<TypeMeta, Malformed>
 }
 
 /// Decodes an object according to `read_as`. Returns `None` if the object is ignored.
-pub(super) fn decode(text: &str, syntax: Syntax, read_as: ReadAs) -> Result<Option<Found>, (u64, Cause)> {
+pub(super) fn decode(text: &str, syntax: Syntax, read_as: ReadAs) -> Result<Option<Parsed>, (u64, Cause)> {
     let wrong = |wrong: Malformed| (wrong.line, Cause::Malformed(wrong.message));
     match read_as {
         ReadAs::Object(kind, upgrade) | ReadAs::Manifest(kind, upgrade) => {
@@ -79,22 +79,22 @@ pub(super) fn decode(text: &str, syntax: Syntax, read_as: ReadAs) -> Result<Opti
             }
             if matches!(read_as, ReadAs::Manifest(..)) {
                 // An object with only a `generateName` is skipped, because nothing can refer to it.
-                return Ok((!object.metadata().name.is_empty()).then_some(Found::Manifest(Manifest::Object(object))));
+                return Ok((!object.metadata().name.is_empty()).then_some(Parsed::Manifest(Manifest::Object(object))));
             }
             let counts = !matches!(&object, Object::Event(event) if event.reason != NOMINATED);
-            Ok(counts.then_some(Found::Object(object)))
+            Ok(counts.then_some(Parsed::Object(object)))
         }
         ReadAs::Workload(kind) => {
             let workload = Workload::read(kind, text, syntax).map_err(wrong)?;
-            Ok(Some(Found::Manifest(Manifest::Workload(Box::new(workload)))))
+            Ok(Some(Parsed::Manifest(Manifest::Workload(Box::new(workload)))))
         }
-        ReadAs::ConfigMap => Ok(configuration(text, syntax).map_err(wrong)?.map(Found::Configuration)),
+        ReadAs::ConfigMap => Ok(configuration(text, syntax).map_err(wrong)?.map(Parsed::Configuration)),
         ReadAs::Header => {
             let Format { format } = read(text, syntax, of_type()).map_err(wrong)?;
             if format > FORMAT {
-                return Err((1, Cause::Newer(format)));
+                return Err((1, Cause::UnsupportedFormat(format)));
             }
-            Ok(Some(Found::Header(read(text, syntax, of_type()).map_err(wrong)?)))
+            Ok(Some(Parsed::Header(read(text, syntax, of_type()).map_err(wrong)?)))
         }
         ReadAs::Status => {
             let Status { message } = read(text, syntax, of_type()).map_err(wrong)?;
@@ -123,7 +123,7 @@ fn configuration(text: &str, syntax: Syntax) -> Result<Option<Configuration>, Ma
         metadata: Meta,
     }
     #[derive(Deserialize)]
-    struct Filled {
+    struct WithData {
         #[serde(default)]
         data: BTreeMap<String, String>,
     }
@@ -131,7 +131,7 @@ fn configuration(text: &str, syntax: Syntax) -> Result<Option<Configuration>, Ma
     if metadata.label(PART_OF_LABEL.0) != Some(PART_OF_LABEL.1) {
         return Ok(None);
     }
-    let Filled { mut data } = read(text, syntax, of_type())?;
+    let WithData { mut data } = read(text, syntax, of_type())?;
     Ok(data.remove(CONFIG_KEY).map(|text| Configuration { namespace: metadata.namespace, name: metadata.name, text }))
 }
 
@@ -141,9 +141,9 @@ fn of_type<T>() -> std::marker::PhantomData<T> {
 }
 
 /// A visitor that reads `apiVersion` and `kind`, then stops.
-struct Head<'a>(&'a mut TypeMeta);
+struct TypeMetaVisitor<'a>(&'a mut TypeMeta);
 
-impl<'de> DeserializeSeed<'de> for Head<'_> {
+impl<'de> DeserializeSeed<'de> for TypeMetaVisitor<'_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
@@ -151,7 +151,7 @@ impl<'de> DeserializeSeed<'de> for Head<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Head<'_> {
+impl<'de> Visitor<'de> for TypeMetaVisitor<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -7,7 +7,7 @@ mod flow;
 use memchr::memmem;
 
 pub(crate) use self::collector::Collector;
-use self::collector::List;
+use self::collector::ListReader;
 use super::decode::type_of;
 use super::error::{Cause, LineError};
 use super::full_yaml::{self, Part};
@@ -18,27 +18,27 @@ use super::text::Text;
 
 /// The line that `kubectl cluster-info dump` writes before a container log in single-file output
 /// (`pkg/cmd/clusterinfo/clusterinfo_dump.go` in kubectl). The same line with `END` follows the log.
-const LOG: &[u8] = b"==== START logs for container ";
+const LOG_START: &[u8] = b"==== START logs for container ";
 
 /// Reads all documents in `text`.
 pub(super) fn read(text: &mut Text<'_>, gathering: &mut Collector) -> Result<(), LineError> {
-    while let Some(begin) = begin(text)? {
+    while let Some(begin) = next_section(text)? {
         match begin {
-            Begin::Document(syntax) => document(text, gathering, syntax)?,
-            Begin::Log => log(text)?,
+            Section::Document(syntax) => read_document(text, gathering, syntax)?,
+            Section::Log => skip_log(text)?,
         }
     }
     Ok(())
 }
 
 /// The next section of the input.
-enum Begin {
+enum Section {
     Document(Syntax),
     Log,
 }
 
 /// Advances to the first brace or first line of the next document or log.
-fn begin(text: &mut Text<'_>) -> Result<Option<Begin>, LineError> {
+fn next_section(text: &mut Text<'_>) -> Result<Option<Section>, LineError> {
     loop {
         let mut at = 0;
         while text.byte(at)?.is_some_and(|byte| byte.is_ascii_whitespace()) {
@@ -46,7 +46,7 @@ fn begin(text: &mut Text<'_>) -> Result<Option<Begin>, LineError> {
         }
         if let Some(b'{' | b'[') = text.byte(at)? {
             text.advance(at);
-            return Ok(Some(Begin::Document(Syntax::Flow)));
+            return Ok(Some(Section::Document(Syntax::Flow)));
         }
         let begin = text.rest()[..at].iter().rposition(|byte| *byte == b'\n').map_or(0, |line_feed| line_feed + 1);
         text.advance(begin);
@@ -57,10 +57,10 @@ fn begin(text: &mut Text<'_>) -> Result<Option<Begin>, LineError> {
         }
         let end = text.line_end(at).map_err(|cause| LineError::at(text.line(), cause))?;
         let line = text.rest()[at..end].trim_ascii_end();
-        if line.starts_with(LOG) {
-            return Ok(Some(Begin::Log));
+        if line.starts_with(LOG_START) {
+            return Ok(Some(Section::Log));
         }
-        let is_mark = block::is_mark(&text.rest()[..end]);
+        let is_mark = block::is_document_marker(&text.rest()[..end]);
         let behind = line.get(3..).unwrap_or_default().trim_ascii_start();
         if is_mark && !behind.is_empty() && !behind.starts_with(b"#") {
             // A document can start on the same line as its `---` marker.
@@ -68,17 +68,17 @@ fn begin(text: &mut Text<'_>) -> Result<Option<Begin>, LineError> {
             text.advance(at + behind.min(end - at));
         } else if is_mark || line.starts_with(b"#") || line.starts_with(b"%") {
             text.advance(end);
-        } else if let Some(cause) = stray_lines::problem(line) {
+        } else if let Some(cause) = stray_lines::check_line(line) {
             return Err(LineError::at(text.line(), cause));
         } else {
-            return Ok(Some(Begin::Document(Syntax::Block)));
+            return Ok(Some(Section::Document(Syntax::Block)));
         }
     }
 }
 
 /// Reads a document item by item. Falls back to the full parser if items cannot be parsed separately, as with aliases.
-fn document(text: &mut Text<'_>, gathering: &mut Collector, syntax: Syntax) -> Result<(), LineError> {
-    text.keep();
+fn read_document(text: &mut Text<'_>, gathering: &mut Collector, syntax: Syntax) -> Result<(), LineError> {
+    text.set_checkpoint();
     let (length, manifests, objects) = (gathering.store.len(), gathering.manifests.len(), gathering.objects);
     let read = match syntax {
         Syntax::Flow => flow::document(text, gathering),
@@ -88,27 +88,29 @@ fn document(text: &mut Text<'_>, gathering: &mut Collector, syntax: Syntax) -> R
     let may_be_whole = match trouble.cause {
         Cause::Malformed(_) => true,
         // The scanner misreads a brace or quote inside an unquoted scalar.
-        Cause::BreaksOff(_) => syntax == Syntax::Flow,
+        Cause::Truncated(_) => syntax == Syntax::Flow,
         _ => false,
     };
-    if !may_be_whole || !text.go_back() {
+    if !may_be_whole || !text.rewind() {
         return Err(trouble);
     }
     gathering.store.truncate(length);
     gathering.manifests.truncate(manifests);
     gathering.objects = objects;
-    match whole(text, gathering, syntax) {
-        Err(LineError { cause: Cause::Malformed(message), .. }) if message != full_yaml::TOO_LONG => Err(trouble),
-        Err(LineError { cause: Cause::TooLarge, .. }) => Err(trouble),
+    match read_with_full_parser(text, gathering, syntax) {
+        Err(LineError { cause: Cause::Malformed(message), .. }) if message != full_yaml::EXPANSION_TOO_LARGE => {
+            Err(trouble)
+        }
+        Err(LineError { cause: Cause::ObjectTooLarge, .. }) => Err(trouble),
         result => result,
     }
 }
 
 /// Reads an entire document with the full YAML parser.
-fn whole(text: &mut Text<'_>, gathering: &mut Collector, syntax: Syntax) -> Result<(), LineError> {
+fn read_with_full_parser(text: &mut Text<'_>, gathering: &mut Collector, syntax: Syntax) -> Result<(), LineError> {
     let (line, end) = (text.line(), block::document_end(text)?);
     let document = std::str::from_utf8(&text.rest()[..end]).map_err(|_| LineError::at(line, Cause::Encoding))?;
-    let mut list = List::new(gathering, Syntax::Flow, line, &TypeMeta::default());
+    let mut list = ListReader::new(gathering, Syntax::Flow, line, &TypeMeta::default());
     let mut rest = None;
     let mut trouble = None;
     let read = full_yaml::document(document, &mut |part| match part {
@@ -124,13 +126,13 @@ fn whole(text: &mut Text<'_>, gathering: &mut Collector, syntax: Syntax) -> Resu
     read.map_err(|wrong| LineError::at(line + wrong.line - 1, Cause::Malformed(wrong.message)))?;
     if let Some((json, has_items)) = rest {
         let type_ = type_of(&json, Syntax::Flow).unwrap_or_default();
-        if has_items && syntax == Syntax::Block && type_.breaks_off() {
-            return Err(LineError::at(line, Cause::BreaksOff("a list")));
+        if has_items && syntax == Syntax::Block && type_.is_truncated_list() {
+            return Err(LineError::at(line, Cause::Truncated("a list")));
         }
         if has_items || type_.kind.ends_with("List") {
             list.end(&type_)?;
         } else {
-            gathering.one(json.as_bytes(), Syntax::Flow, line)?;
+            gathering.read_single(json.as_bytes(), Syntax::Flow, line)?;
         }
     }
     text.advance(end);
@@ -138,7 +140,7 @@ fn whole(text: &mut Text<'_>, gathering: &mut Collector, syntax: Syntax) -> Resu
 }
 
 /// Skips a container log and its end marker. The log's last line may lack a line feed.
-fn log(text: &mut Text<'_>) -> Result<(), LineError> {
+fn skip_log(text: &mut Text<'_>) -> Result<(), LineError> {
     let line = text.line();
     let end = text.line_end(0)?;
     let mark = text.rest()[..end].trim_ascii_end().to_vec();
@@ -150,8 +152,8 @@ fn log(text: &mut Text<'_>) -> Result<(), LineError> {
             return Ok(());
         }
         text.advance(text.rest().len().saturating_sub(mark.len()));
-        if !text.more()? {
-            return Err(LineError::at(line, Cause::BreaksOff("a container log")));
+        if !text.read_more()? {
+            return Err(LineError::at(line, Cause::Truncated("a container log")));
         }
     }
 }

@@ -9,7 +9,7 @@ use super::{FORMAT, limits};
 
 /// Input that cannot be read.
 #[derive(Debug, Error)]
-#[error("cannot read {file}{}: {cause}", LineOf(*line))]
+#[error("cannot read {file}{}: {cause}", LineSuffix(*line))]
 pub struct ReadError {
     /// The name of the file or source.
     pub file: String,
@@ -18,9 +18,9 @@ pub struct ReadError {
     pub cause: Cause,
 }
 
-struct LineOf(Option<u64>);
+struct LineSuffix(Option<u64>);
 
-impl fmt::Display for LineOf {
+impl fmt::Display for LineSuffix {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.map_or(Ok(()), |line| write!(f, ", line {line}"))
     }
@@ -40,28 +40,28 @@ pub enum Cause {
     Empty,
     /// Standard input was specified more than once.
     #[error("the stream can be read only once; specify `-` only once")]
-    Twice,
+    StdinRepeated,
     /// The input contains NUL bytes.
     #[error("input contains NUL bytes, so it is binary or corrupt; export or copy it again")]
     Nul,
     /// The input is an archive or uses unsupported compression.
     #[error("unsupported archive or compression format (only gzip is supported); extract the files first")]
-    Packed,
+    UnsupportedArchive,
     /// Decompression failed.
     #[error("gzip data is corrupt or truncated ({0}); export or copy it again")]
     Gzip(io::Error),
     /// The input is probably a decompression bomb.
     #[error(
         "compression ratio exceeds the limit of {}:1; check that the file is a dump of Kubernetes objects",
-        limits::UNPACKED
+        limits::MAX_COMPRESSION_RATIO
     )]
-    Bomb,
+    CompressionRatio,
     /// The input has an unsupported encoding.
     #[error("input is not valid UTF-8; save it as UTF-8")]
     Encoding,
     /// The input ends in the middle of the given construct.
     #[error("unexpected end of input in {0}; export or copy it again")]
-    BreaksOff(&'static str),
+    Truncated(&'static str),
     /// One document has two `items` keys.
     #[error("found a second `items` key in one document; add a `---` line between the lists")]
     SecondList,
@@ -70,7 +70,7 @@ pub enum Cause {
     Table,
     /// The input is HTML.
     #[error("input is an HTML page, possibly a login page; download the raw file")]
-    Page,
+    Html,
     /// A line of shell or log output is mixed with the objects.
     #[error("{0:?} is not part of an object; delete this line, or export the file again without `2>&1`")]
     StrayLine(String),
@@ -86,20 +86,23 @@ pub enum Cause {
     /// A file exceeds the size limit.
     #[error(
         "input exceeds the limit of {} GiB per file; export each kind to a separate file, or use `belay snapshot`",
-        limits::TEXT >> 30
+        limits::MAX_FILE_BYTES >> 30
     )]
-    TooLong,
+    FileTooLarge,
     /// A single object exceeds the size limit.
     #[error(
         "object exceeds the limit of {} MiB; check that the file is a dump of Kubernetes objects",
-        limits::PIECE >> 20
+        limits::MAX_OBJECT_BYTES >> 20
     )]
-    TooLarge,
+    ObjectTooLarge,
     /// The stored objects exceed the total size limit.
-    #[error("objects exceed the total limit of {} MiB; omit kinds that the planner does not need", limits::KEPT >> 20)]
-    TooMany,
+    #[error("objects exceed the total limit of {} MiB; omit kinds that the planner does not need", limits::MAX_STORE_BYTES >> 20)]
+    StoreFull,
     /// The manifests have too many objects.
-    #[error("manifests exceed the limit of {} objects; if this is a cluster dump, pass it to --from", limits::MANIFESTS)]
+    #[error(
+        "manifests exceed the limit of {} objects; if this is a cluster dump, pass it to --from",
+        limits::MAX_MANIFEST_OBJECTS
+    )]
     TooManyManifests,
     /// A large list has untyped items, and its `kind` follows them.
     #[error(
@@ -108,21 +111,21 @@ pub enum Cause {
     )]
     KindLast,
     /// Lists are nested too deeply.
-    #[error("lists are nested more than {} levels deep; put each list in a separate file", limits::LISTS)]
+    #[error("lists are nested more than {} levels deep; put each list in a separate file", limits::MAX_LIST_DEPTH)]
     Nested,
     /// The snapshot has a newer format than this version supports.
     #[error("snapshot format {0} is not supported (this version of belay reads up to format {FORMAT}); upgrade belay")]
-    Newer(u32),
+    UnsupportedFormat(u32),
 }
 
 impl Cause {
     /// Classifies an error from a reader that may be decompressing, by the error kinds that decompression returns.
-    pub(super) fn of_reading(error: io::Error) -> Self {
+    pub(super) fn from_read_error(error: io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::InvalidInput | io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
                 Self::Gzip(error)
             }
-            io::ErrorKind::FileTooLarge => Self::Bomb,
+            io::ErrorKind::FileTooLarge => Self::CompressionRatio,
             _ => Self::Io(error),
         }
     }
@@ -140,7 +143,7 @@ impl LineError {
         Self { line: Some(line), cause }
     }
 
-    pub(super) fn of(self, file: &str) -> ReadError {
+    pub(super) fn in_file(self, file: &str) -> ReadError {
         ReadError { file: file.to_owned(), line: self.line, cause: self.cause }
     }
 }

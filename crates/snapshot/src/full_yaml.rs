@@ -14,19 +14,19 @@ use super::limits;
 use super::stray_lines::TAB;
 
 /// Maximum nesting depth: more than any object needs, and small enough for a thread's stack.
-const DEPTH: usize = 64;
+const MAX_DEPTH: usize = 64;
 
 /// Maximum size of a document in bytes, after aliases are expanded.
-const WRITTEN_OUT: usize = 8 * limits::DOCUMENT;
+const MAX_EXPANDED_BYTES: usize = 8 * limits::MAX_DOCUMENT_BYTES;
 
-fn how(aliases: usize) -> Options {
+fn parser_options(aliases: usize) -> Options {
     options! {
         budget: budget! {
             max_events: usize::MAX,
             max_nodes: usize::MAX,
             max_total_scalar_bytes: usize::MAX,
             max_total_comment_bytes: usize::MAX,
-            max_depth: DEPTH,
+            max_depth: MAX_DEPTH,
             max_aliases: aliases,
             // `MAX_EXPANDED_BYTES` limits alias expansion.
             enforce_alias_anchor_ratio: false,
@@ -44,9 +44,9 @@ fn how(aliases: usize) -> Options {
     }
 }
 
-fn wrong(error: &Error, text: &str) -> Malformed {
+fn to_malformed(error: &Error, text: &str) -> Malformed {
     let line = error.location().map_or(1, |location| location.line());
-    if let Some(blank) = strange_blank(text, line) {
+    if let Some(blank) = whitespace_problem(text, line) {
         return Malformed { line, message: blank.to_owned() };
     }
     let mut cause = error;
@@ -56,9 +56,9 @@ fn wrong(error: &Error, text: &str) -> Malformed {
     let message = match cause {
         Error::Budget { breach: BudgetBreach::Aliases { .. }, .. } => ALIAS.to_owned(),
         Error::Budget { breach: BudgetBreach::Depth { .. }, .. } => {
-            format!("values are nested more than {DEPTH} levels deep")
+            format!("values are nested more than {MAX_DEPTH} levels deep")
         }
-        Error::Budget { .. } | Error::AliasReplayLimitExceeded { .. } => TOO_LONG.to_owned(),
+        Error::Budget { .. } | Error::AliasReplayLimitExceeded { .. } => EXPANSION_TOO_LARGE.to_owned(),
         cause => UserMessageFormatter.format_message(cause).into_owned(),
     };
     let message = message.lines().next().unwrap_or_default();
@@ -67,7 +67,7 @@ fn wrong(error: &Error, text: &str) -> Malformed {
 }
 
 /// Returns a message if the failing line has a no-break space or is indented with a tab.
-fn strange_blank(text: &str, line: u64) -> Option<&'static str> {
+fn whitespace_problem(text: &str, line: u64) -> Option<&'static str> {
     let line = text.lines().nth(usize::try_from(line).ok()?.checked_sub(1)?)?;
     let begin = line.len() - line.trim_start().len();
     if line.contains('\u{a0}') {
@@ -83,13 +83,15 @@ fn strange_blank(text: &str, line: u64) -> Option<&'static str> {
 ///
 /// The parser is compiled again for every struct in `S`, which makes the binary large. Use [`read_erased`] for objects.
 pub(super) fn read<'de, S: DeserializeSeed<'de>>(text: &'de str, seed: S) -> Result<S::Value, Malformed> {
-    serde_saphyr::with_deserializer_from_str_with_options(text, how(0), |deserializer| seed.deserialize(deserializer))
-        .map_err(|error| wrong(&error, text))
+    serde_saphyr::with_deserializer_from_str_with_options(text, parser_options(0), |deserializer| {
+        seed.deserialize(deserializer)
+    })
+    .map_err(|error| to_malformed(&error, text))
 }
 
 /// Like [`read`], but calls the parser through a trait object, so that it is compiled only once for all types.
 pub(super) fn read_erased<'de, S: DeserializeSeed<'de>>(text: &'de str, seed: S) -> Result<S::Value, Malformed> {
-    serde_saphyr::with_deserializer_from_str_with_options(text, how(0), |deserializer| {
+    serde_saphyr::with_deserializer_from_str_with_options(text, parser_options(0), |deserializer| {
         let mut erased = <dyn erased_serde::Deserializer<'de>>::erase(deserializer);
         let erased: &mut dyn erased_serde::Deserializer<'de> = &mut erased;
         seed.deserialize(erased).map_err(serde::de::Error::custom)
@@ -116,7 +118,7 @@ fn recover(error: &str, text: &str) -> Malformed {
         _ => {
             let line = line.unwrap_or(1);
             let for_users = FOR_USERS.iter().find(|(start, _)| message.starts_with(start)).map(|(_, text)| *text);
-            Malformed { line, message: strange_blank(text, line).or(for_users).unwrap_or(message).to_owned() }
+            Malformed { line, message: whitespace_problem(text, line).or(for_users).unwrap_or(message).to_owned() }
         }
     }
 }
@@ -132,11 +134,11 @@ fn split_location(message: &str) -> Option<(&str, u64)> {
 /// Parses an entire document and calls `give` with each list item as JSON, then with the rest of the document.
 /// Parsing stops if `give` returns `false`.
 pub(super) fn document(text: &str, give: &mut dyn FnMut(Part<'_>) -> bool) -> Result<(), Malformed> {
-    let document = Document { give, left: WRITTEN_OUT };
-    serde_saphyr::with_deserializer_from_str_with_options(text, how(usize::MAX), |deserializer| {
+    let document = Document { give, left: MAX_EXPANDED_BYTES };
+    serde_saphyr::with_deserializer_from_str_with_options(text, parser_options(usize::MAX), |deserializer| {
         document.deserialize(deserializer)
     })
-    .map_err(|error| wrong(&error, text))
+    .map_err(|error| to_malformed(&error, text))
 }
 
 /// A part of a document, as JSON.
@@ -159,7 +161,7 @@ impl Document<'_> {
 
     /// Subtracts the size of `json` from the expansion limit.
     fn count<E: serde::de::Error>(&mut self, json: &str) -> Result<(), E> {
-        self.left = self.left.checked_sub(json.len()).ok_or_else(|| E::custom(TOO_LONG))?;
+        self.left = self.left.checked_sub(json.len()).ok_or_else(|| E::custom(EXPANSION_TOO_LARGE))?;
         Ok(())
     }
 }
@@ -167,7 +169,7 @@ impl Document<'_> {
 const ALIAS: &str = "YAML aliases are not supported in a document this large";
 
 /// The error for an alias expansion bomb.
-pub(super) const TOO_LONG: &str = "YAML alias expansion exceeds the size limit";
+pub(super) const EXPANSION_TOO_LARGE: &str = "YAML alias expansion exceeds the size limit";
 
 impl<'de> DeserializeSeed<'de> for Document<'_> {
     type Value = ();
@@ -250,7 +252,7 @@ struct Json<'a>(&'a mut String);
 
 fn push<E: serde::de::Error>(json: &mut String, value: &(impl Serialize + ?Sized)) -> Result<(), E> {
     json.push_str(&serde_json::to_string(value).map_err(E::custom)?);
-    if json.len() > limits::PIECE { Err(E::custom(TOO_LONG)) } else { Ok(()) }
+    if json.len() > limits::MAX_OBJECT_BYTES { Err(E::custom(EXPANSION_TOO_LARGE)) } else { Ok(()) }
 }
 
 impl<'de> DeserializeSeed<'de> for Json<'_> {

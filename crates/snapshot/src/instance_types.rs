@@ -11,7 +11,7 @@ use super::error::{Cause, LineError, ReadError};
 use super::syntax::{Syntax, read};
 
 /// Default pod capacity of an instance type (`kwok/cloudprovider/helpers.go` in Karpenter 1.15).
-const PODS: i64 = 110;
+const DEFAULT_MAX_PODS: i64 = 110;
 
 const FORMAT: &str = "expected a list in the format of instance_types.json from Karpenter's kwok provider";
 
@@ -64,15 +64,15 @@ fn yes() -> bool {
 /// # Errors
 /// Fails if the file has no instance types, or an invalid one.
 pub fn load(path: &Path) -> Result<Vec<InstanceType>, ReadError> {
-    of_text(&path.display().to_string(), &super::read_to_string(path)?)
+    from_text(&path.display().to_string(), &super::read_to_string(path)?)
 }
 
 /// Reads instance types from text. `name` identifies the input in errors.
 ///
 /// # Errors
 /// See [`load`].
-pub fn of_text(name: &str, text: &str) -> Result<Vec<InstanceType>, ReadError> {
-    parse(text).map_err(|trouble| trouble.of(name))
+pub fn from_text(name: &str, text: &str) -> Result<Vec<InstanceType>, ReadError> {
+    parse(text).map_err(|trouble| trouble.in_file(name))
 }
 
 /// Parses and validates instance types.
@@ -94,12 +94,15 @@ pub(super) fn parse(text: &str) -> Result<Vec<InstanceType>, LineError> {
         }
         let asked = type_.offerings.iter().flat_map(|offering| &offering.requirements);
         if let Some(other) = asked.into_iter().find(|one| one.operator != "In") {
-            return Err(wrong(&format!("has an offering with operator {:?}, but only In is supported", other.operator)));
+            return Err(wrong(&format!(
+                "has an offering with operator {:?}, but only In is supported",
+                other.operator
+            )));
         }
         if type_.resource_slices.iter().flat_map(|slice| &slice.devices).any(|device| device.name.is_empty()) {
             return Err(wrong("has a device without a name in its resourceSlices"));
         }
-        type_.resources.entry("pods".to_owned()).or_insert(Quantity::from_units(PODS));
+        type_.resources.entry("pods".to_owned()).or_insert(Quantity::from_units(DEFAULT_MAX_PODS));
     }
     if types.is_empty() {
         return Err(Cause::Malformed("no instance types found".to_owned()).into());

@@ -17,7 +17,7 @@ use super::source::Source;
 pub const KIND: &str = "KarpenterMetrics";
 
 /// The error for text that contains no Karpenter metric.
-pub const NONE: &str = "no Karpenter metrics found; expected the output of Karpenter's /metrics endpoint";
+pub const NO_METRICS: &str = "no Karpenter metrics found; expected the output of Karpenter's /metrics endpoint";
 
 /// Reads a file that contains the output of Karpenter's `/metrics` endpoint.
 ///
@@ -29,12 +29,12 @@ pub fn load(path: &Path) -> Result<KarpenterMetrics, ReadError> {
         while text.byte(0)?.is_some() {
             let end = text.line_end(0)?;
             let line = text.rest().get(..end).unwrap_or_default();
-            samples.take(line).map_err(|problem| LineError::at(text.line(), Cause::Malformed(problem)))?;
+            samples.add_line(line).map_err(|problem| LineError::at(text.line(), Cause::Malformed(problem)))?;
             text.advance(end);
         }
-        samples.0.ok_or_else(|| LineError::from(Cause::Malformed(NONE.to_owned())))
+        samples.0.ok_or_else(|| LineError::from(Cause::Malformed(NO_METRICS.to_owned())))
     };
-    all().map_err(|trouble: LineError| trouble.of(&path.display().to_string()))
+    all().map_err(|trouble: LineError| trouble.in_file(&path.display().to_string()))
 }
 
 /// A line-by-line parser for the Prometheus text format. Contains `None` until it reads a Karpenter metric.
@@ -42,7 +42,7 @@ pub fn load(path: &Path) -> Result<KarpenterMetrics, ReadError> {
 pub struct Samples(Option<KarpenterMetrics>);
 
 /// A function that records a sample. It returns `None` if the sample lacks a label.
-type Note = fn(&mut KarpenterMetrics, &Sample<'_>) -> Option<()>;
+type RecordFn = fn(&mut KarpenterMetrics, &Sample<'_>) -> Option<()>;
 
 impl Samples {
     /// Returns the metrics, or `None` if no line was a Karpenter metric.
@@ -51,13 +51,13 @@ impl Samples {
     }
 
     /// Reads one line, including its line feed.
-    pub fn take(&mut self, line: &[u8]) -> Result<(), String> {
+    pub fn add_line(&mut self, line: &[u8]) -> Result<(), String> {
         let is_whole = line.ends_with(b"\n");
         let Some(line) = line.trim_ascii().strip_prefix(b"karpenter_") else { return Ok(()) };
         let metrics = self.0.get_or_insert_default();
         let line = String::from_utf8_lossy(line);
         let (name, rest) = line.split_at(line.find(['{', ' ']).unwrap_or(line.len()));
-        let note: Note = match name {
+        let note: RecordFn = match name {
             "voluntary_disruption_consolidation_timeouts_total" => |all, one| one.add_to(&mut all.failures.timeouts),
             "voluntary_disruption_failed_validations_total" => {
                 |all, one| one.add_to(&mut all.failures.failed_validations)

@@ -46,7 +46,7 @@ impl TypeMeta {
     }
 
     /// Returns whether a list of this type is truncated. Every list has a `kind`, and kubectl writes it last.
-    pub(super) fn breaks_off(&self) -> bool {
+    pub(super) fn is_truncated_list(&self) -> bool {
         self.kind.is_empty() && !self.api_version.is_empty()
     }
 
@@ -56,7 +56,7 @@ impl TypeMeta {
 
     /// Returns how to read an object of this type in a manifest.
     pub(super) fn read_in_manifest_as(&self) -> ReadAs {
-        match (WorkloadKind::of(self.group(), &self.kind), self.read_as()) {
+        match (WorkloadKind::from_group_kind(self.group(), &self.kind), self.read_as()) {
             (Some(kind), _) => ReadAs::Workload(kind),
             (None, ReadAs::Object(kind, upgrade)) => ReadAs::Manifest(kind, upgrade),
             (None, ReadAs::ConfigMap | ReadAs::Header) => ReadAs::Other,

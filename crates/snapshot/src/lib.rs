@@ -42,7 +42,7 @@ pub use self::header::{FORMAT, Header, Unread};
 pub use self::lists::{List, Lists};
 pub use self::manifests::{Applied, LimitExceeded, Manifests, NewObjects};
 pub use self::source::Source;
-pub use self::store::Contradiction;
+pub use self::store::VersionConflict;
 
 use self::documents::Collector;
 use self::error::LineError;
@@ -50,11 +50,11 @@ use self::store::Store;
 use self::text::Text;
 
 /// Number of leading bytes used to detect binary input. An archive's signature is within the first 512.
-const BEGIN: usize = 512;
+const SNIFF_BYTES: usize = 512;
 
 /// Everything that was read about a cluster, except its objects.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Read {
+pub struct InputInfo {
     /// The header of the newest snapshot in the input, if any.
     pub header: Option<Header>,
     /// Belay's own configurations.
@@ -62,12 +62,12 @@ pub struct Read {
     /// The kinds that were read, including those with no objects.
     pub kinds: BTreeSet<Kind>,
     /// Objects that appeared in conflicting versions. The version that was read last is used.
-    pub contradiction: Option<Contradiction>,
+    pub conflict: Option<VersionConflict>,
     /// Warnings about individual files.
-    pub oddities: Vec<String>,
+    pub file_warnings: Vec<String>,
 }
 
-impl Read {
+impl InputInfo {
     /// Sets Karpenter's metrics, replacing any earlier metrics or read failure.
     pub fn set_karpenter_metrics(&mut self, metrics: KarpenterMetrics) {
         let header = self.header.get_or_insert_with(|| Header::new(None));
@@ -78,14 +78,14 @@ impl Read {
     /// Returns the warnings to show to the user.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
         let nothing = self.kinds.is_empty().then(|| "the input has no objects of any kind that Belay uses".to_owned());
-        self.oddities.iter().cloned().chain(self.contradiction.as_ref().map(ToString::to_string)).chain(nothing)
+        self.file_warnings.iter().cloned().chain(self.conflict.as_ref().map(ToString::to_string)).chain(nothing)
     }
 }
 
 /// A cluster that was read.
 #[derive(Debug, Default)]
 pub struct Cluster {
-    pub about: Read,
+    pub info: InputInfo,
     objects: Store,
 }
 
@@ -93,10 +93,10 @@ pub struct Cluster {
 ///
 /// # Errors
 /// Fails if a source cannot be read or does not contain valid objects.
-pub fn read(sources: &[Source], take: &mut dyn FnMut(Object)) -> Result<Read, ReadError> {
+pub fn read(sources: &[Source], take: &mut dyn FnMut(Object)) -> Result<InputInfo, ReadError> {
     let cluster = Cluster::read(sources)?;
-    let about = cluster.about.clone();
-    cluster.give(take)?;
+    let about = cluster.info.clone();
+    cluster.for_each_object(take)?;
     Ok(about)
 }
 
@@ -107,13 +107,13 @@ pub fn read(sources: &[Source], take: &mut dyn FnMut(Object)) -> Result<Read, Re
 pub fn read_to_string(path: &Path) -> Result<String, ReadError> {
     let all = || {
         let mut text = Source::Path(path.to_owned()).open()?;
-        while text.more()? {}
+        while text.read_more()? {}
         if text.rest().trim_ascii().is_empty() {
             return Err(Cause::Empty);
         }
         String::from_utf8(text.rest().to_vec()).map_err(|_| Cause::Encoding)
     };
-    all().map_err(|cause| LineError::from(cause).of(&path.display().to_string()))
+    all().map_err(|cause| LineError::from(cause).in_file(&path.display().to_string()))
 }
 
 impl Cluster {
@@ -128,17 +128,17 @@ impl Cluster {
         for source in sources {
             for file in source.files()? {
                 let text = file.open().map_err(LineError::from);
-                let read = text.and_then(|text| read_text(text, file.is_of_folder, &mut gathering));
-                if !read.map_err(|trouble| trouble.of(&file.name()))? {
+                let read = text.and_then(|text| read_text(text, file.in_directory, &mut gathering));
+                if !read.map_err(|trouble| trouble.in_file(&file.name()))? {
                     oddities.push(format!("{} is empty; the command that produced it may have failed", file.name()));
                 }
-                if std::mem::take(&mut gathering.may_be_cut) {
+                if std::mem::take(&mut gathering.may_be_truncated) {
                     oddities.push(format!("{} does not end with a newline and may be truncated", file.name()));
                 }
             }
         }
-        let mut cluster = Self::of(gathering);
-        cluster.about.oddities = oddities;
+        let mut cluster = Self::from_collector(gathering);
+        cluster.info.file_warnings = oddities;
         Ok(cluster)
     }
 
@@ -146,26 +146,30 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the input does not contain valid objects.
-    pub fn of_text(name: &str, text: impl io::Read) -> Result<Self, ReadError> {
+    pub fn from_reader(name: &str, text: impl io::Read) -> Result<Self, ReadError> {
         let mut gathering = Collector::default();
-        let read = source::unpacked(text).map_err(LineError::from);
-        let _ = read.and_then(|text| read_text(text, false, &mut gathering)).map_err(|trouble| trouble.of(name))?;
-        Ok(Self::of(gathering))
+        let read = source::open_text(text).map_err(LineError::from);
+        let _ =
+            read.and_then(|text| read_text(text, false, &mut gathering)).map_err(|trouble| trouble.in_file(name))?;
+        Ok(Self::from_collector(gathering))
     }
 
-    fn of(mut gathering: Collector) -> Self {
-        let contradiction = gathering.store.settle();
+    fn from_collector(mut gathering: Collector) -> Self {
+        let contradiction = gathering.store.sort_and_dedup();
         let Collector { store, header, configurations, kinds, .. } = gathering;
-        Self { about: Read { header, configurations, kinds, contradiction, oddities: Vec::new() }, objects: store }
+        Self {
+            info: InputInfo { header, configurations, kinds, conflict: contradiction, file_warnings: Vec::new() },
+            objects: store,
+        }
     }
 
     /// Calls `take` with each object, sorted by kind, namespace and name.
     ///
     /// # Errors
     /// Fails only if Belay has a bug.
-    pub fn give(self, take: &mut dyn FnMut(Object)) -> Result<(), ReadError> {
-        for object in self.objects.into_each() {
-            take(object.map_err(|error| LineError::from(Cause::Malformed(error.to_string())).of("the input"))?);
+    pub fn for_each_object(self, take: &mut dyn FnMut(Object)) -> Result<(), ReadError> {
+        for object in self.objects.into_objects() {
+            take(object.map_err(|error| LineError::from(Cause::Malformed(error.to_string())).in_file("the input"))?);
         }
         Ok(())
     }
@@ -174,8 +178,8 @@ impl Cluster {
 /// Reads one file, and returns `false` if it is empty. A file in a directory can be empty or contain any well-formed
 /// text, but a file that the user specified must contain objects.
 fn read_text(mut text: Text<'_>, is_of_folder: bool, gathering: &mut Collector) -> Result<bool, LineError> {
-    let is_empty = text.byte(BEGIN)?.is_none() && text.rest().trim_ascii().is_empty();
-    if let Some(cause) = stray_lines::no_text(text.rest()) {
+    let is_empty = text.byte(SNIFF_BYTES)?.is_none() && text.rest().trim_ascii().is_empty();
+    if let Some(cause) = stray_lines::detect_binary(text.rest()) {
         return Err(cause.into());
     }
     gathering.objects = 0;

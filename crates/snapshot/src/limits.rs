@@ -2,35 +2,35 @@
 
 /// Maximum size of a file after decompression. kubectl writes 150,000 two-container pods as 1.0 GiB of YAML or 2.4 GiB
 /// of JSON. The text is streamed, so only the objects use memory.
-pub(super) const TEXT: u64 = 4 << 30;
+pub(super) const MAX_FILE_BYTES: u64 = 4 << 30;
 
 /// Maximum compression ratio. Kubernetes objects compress by 20:1 to 60:1, but a gzip bomb can reach 1000:1.
-pub(super) const UNPACKED: u64 = 200;
+pub(super) const MAX_COMPRESSION_RATIO: u64 = 200;
 
 /// Decompressed size above which the ratio is enforced. Smaller input is harmless.
-pub(super) const UNPACKED_FROM: u64 = 16 << 20;
+pub(super) const RATIO_CHECK_MIN_BYTES: u64 = 16 << 20;
 
 /// Maximum size of one object's text. etcd limits objects to 1.5 MiB (`--max-request-bytes`), and indented text can be
 /// several times larger.
-pub(super) const PIECE: usize = 64 << 20;
+pub(super) const MAX_OBJECT_BYTES: usize = 64 << 20;
 
 /// Maximum size of a YAML document that cannot be split into items and needs the full parser.
-pub(super) const DOCUMENT: usize = 32 << 20;
+pub(super) const MAX_DOCUMENT_BYTES: usize = 32 << 20;
 
 /// Maximum size of the list items that are buffered until the list's `kind` is known.
-pub(super) const HELD: usize = 256 << 20;
+pub(super) const MAX_UNTYPED_ITEM_BYTES: usize = 256 << 20;
 
 /// Maximum total size of the stored objects, in snapshot form.
-pub(super) const KEPT: usize = 1 << 30;
+pub(super) const MAX_STORE_BYTES: usize = 1 << 30;
 
 /// Maximum nesting depth of lists.
-pub(super) const LISTS: u8 = 4;
+pub(super) const MAX_LIST_DEPTH: u8 = 4;
 
 /// Maximum number of pods from manifests: twice the 10,000 that `belay fit` handles within seconds.
-pub(super) const REPLICAS: u64 = 20_000;
+pub(super) const MAX_MANIFEST_PODS: u64 = 20_000;
 
 /// Maximum total size of those pods in snapshot form: about ten times their typical size.
-pub(super) const OF_REPLICAS: u64 = 256 << 20;
+pub(super) const MAX_MANIFEST_POD_BYTES: u64 = 256 << 20;
 
 /// Maximum number of objects in manifests: the maximum number of pods, plus a few claims for each.
-pub(super) const MANIFESTS: usize = 5 * REPLICAS as usize;
+pub(super) const MAX_MANIFEST_OBJECTS: usize = 5 * MAX_MANIFEST_PODS as usize;

@@ -42,14 +42,14 @@ impl List {
     /// Adds the objects of a page, and returns the token for the next page if there is one.
     pub fn add_page(&mut self, json: &str) -> Result<Option<String>, ReadError> {
         let page: Page<'_> = serde_json::from_str(json)
-            .map_err(|error| LineError::from(Cause::Malformed(error.to_string())).of(SOURCE))?;
+            .map_err(|error| LineError::from(Cause::Malformed(error.to_string())).in_file(SOURCE))?;
         let list = TypeMeta { api_version: page.api_version, kind: page.kind };
         let read_as = list.items().unwrap_or_default().read_as();
         let mut batch = Batch::default();
         for item in page.items.iter().flatten() {
             batch.add(item.get(), Syntax::Flow, read_as, 1);
         }
-        self.0.append(&mut batch.read().map_err(|error| error.of(SOURCE))?);
+        self.0.append(&mut batch.read().map_err(|error| error.in_file(SOURCE))?);
         Ok(page.metadata.next.filter(|token| !token.is_empty()))
     }
 }
@@ -61,12 +61,12 @@ pub struct Lists(Collector);
 impl Lists {
     /// Adds a complete list.
     pub fn add(&mut self, list: List) -> Result<(), ReadError> {
-        list.0.into_iter().try_for_each(|object| self.0.take(object)).map_err(|error| error.of(SOURCE))
+        list.0.into_iter().try_for_each(|object| self.0.add(object)).map_err(|error| error.in_file(SOURCE))
     }
 
     /// Returns the snapshot with this header.
     pub fn finish(mut self, header: Header) -> Cluster {
         self.0.header = Some(header);
-        Cluster::of(self.0)
+        Cluster::from_collector(self.0)
     }
 }

@@ -60,7 +60,7 @@ pub struct NewObjects(BTreeMap<(Kind, String, String), NewObject>);
 struct NewObject {
     object: Object,
     /// Whether a controller creates the object, which it does only if none with that name exists.
-    is_made: bool,
+    created_by_controller: bool,
 }
 
 /// An error for manifests that exceed the simulation's limits.
@@ -70,7 +70,7 @@ pub enum LimitExceeded {
     #[error(
         "with {workload}, the manifests have {pods} pods, and Belay can simulate at most {}; reduce the number of replicas \
          in the file",
-        limits::REPLICAS
+        limits::MAX_MANIFEST_PODS
     )]
     Pods {
         /// The workload that exceeded the limit.
@@ -82,7 +82,7 @@ pub enum LimitExceeded {
     #[error(
         "{0} brings the total size of the manifests' pods above the limit of {mebibytes} MiB; reduce the number of \
          replicas",
-        mebibytes = limits::OF_REPLICAS >> 20
+        mebibytes = limits::MAX_MANIFEST_POD_BYTES >> 20
     )]
     Bytes(String),
 }
@@ -94,16 +94,16 @@ impl Manifests {
     /// Fails if a source cannot be read or does not contain valid objects.
     pub fn read(sources: &[Source]) -> Result<Self, ReadError> {
         Source::ensure_stdin_once(sources)?;
-        let mut gathering = Collector::of_manifests();
+        let mut gathering = Collector::for_manifests();
         let mut without_pods = Vec::new();
         for source in sources {
             let before = gathering.manifests.len();
             for file in source.files()? {
                 let text = file.open().map_err(LineError::from);
-                let read = text.and_then(|text| read_text(text, file.is_of_folder, &mut gathering));
-                read.map_err(|trouble| trouble.of(&file.name()))?;
+                let read = text.and_then(|text| read_text(text, file.in_directory, &mut gathering));
+                read.map_err(|trouble| trouble.in_file(&file.name()))?;
             }
-            if !gathering.manifests.iter().skip(before).any(Manifest::is_about_pods) {
+            if !gathering.manifests.iter().skip(before).any(Manifest::creates_pods) {
                 without_pods.push(source.name());
             }
         }
@@ -114,10 +114,10 @@ impl Manifests {
     ///
     /// # Errors
     /// Fails if the input does not contain valid objects.
-    pub fn of_text(name: &str, text: impl std::io::Read) -> Result<Self, ReadError> {
-        let mut gathering = Collector::of_manifests();
-        let read = source::unpacked(text).map_err(LineError::from);
-        read.and_then(|text| read_text(text, false, &mut gathering)).map_err(|trouble| trouble.of(name))?;
+    pub fn from_reader(name: &str, text: impl std::io::Read) -> Result<Self, ReadError> {
+        let mut gathering = Collector::for_manifests();
+        let read = source::open_text(text).map_err(LineError::from);
+        read.and_then(|text| read_text(text, false, &mut gathering)).map_err(|trouble| trouble.in_file(name))?;
         Ok(Self { all: gathering.manifests, without_pods: Vec::new() })
     }
 
@@ -144,31 +144,33 @@ impl Manifests {
                         None => workloads.push(*workload),
                     }
                 }
-                Manifest::Object(object) => match created(object, namespace) {
+                Manifest::Object(object) => match as_created(object, namespace) {
                     Object::DaemonSet(set) => {
                         daemon_sets.insert((set.metadata.namespace.clone(), set.metadata.name.clone()), *set);
                     }
-                    object => drop(applied.objects.0.insert(key(&object), NewObject { object, is_made: false })),
+                    object => {
+                        applied.objects.0.insert(key(&object), NewObject { object, created_by_controller: false });
+                    }
                 },
             }
         }
         applied.daemon_sets = daemon_sets.into_values().collect();
         applied.remarks =
             self.without_pods.iter().map(|name| format!("{name} contains no pods or workloads")).collect();
-        applied.remarks.extend(applied.objects.0.values().filter_map(|new| without_requests(&new.object)));
-        applied.make(&workloads, &places)?;
+        applied.remarks.extend(applied.objects.0.values().filter_map(|new| empty_claim_warning(&new.object)));
+        applied.create_pods(&workloads, &places)?;
         Ok(applied)
     }
 }
 
 impl Manifest {
-    fn is_about_pods(&self) -> bool {
+    fn creates_pods(&self) -> bool {
         matches!(self, Self::Workload(_) | Self::Object(Object::DaemonSet(_)))
     }
 }
 
 /// Returns a warning for a ResourceClaim or template without requests, which is valid but rarely intended.
-fn without_requests(object: &Object) -> Option<String> {
+fn empty_claim_warning(object: &Object) -> Option<String> {
     let (spec, path) = match object {
         Object::ResourceClaim(claim) => (&claim.spec, "spec"),
         Object::ResourceClaimTemplate(template) => (&template.spec.spec, "spec.spec"),
@@ -185,7 +187,7 @@ fn key(object: &Object) -> (Kind, String, String) {
 }
 
 /// Returns the object as the API server would create it, without state left over from an export.
-fn created(mut object: Object, namespace: &str) -> Object {
+fn as_created(mut object: Object, namespace: &str) -> Object {
     let is_namespaced = NAMESPACED.contains(&object.kind());
     let meta = object.metadata_mut();
     meta.deletion_timestamp = None;
@@ -206,7 +208,7 @@ fn created(mut object: Object, namespace: &str) -> Object {
 
 impl Applied {
     /// Creates the pods of `workloads`. `places` maps each named workload to its index.
-    fn make(
+    fn create_pods(
         &mut self,
         workloads: &[Workload],
         places: &HashMap<(WorkloadKind, String, String), usize>,
@@ -224,17 +226,17 @@ impl Applied {
                 let place = places.get(&(WorkloadKind::Deployment, namespace.clone(), name.clone()))?;
                 workloads.get(*place)?.template.as_ref()
             };
-            let template = workload.template.as_ref().or_else(|| referred(workload.referred.as_ref()?));
+            let template = workload.template.as_ref().or_else(|| referred(workload.template_source.as_ref()?));
             let Some(template) = template.filter(|_| *replicas > 0) else {
-                self.remarks.push(format!("{called} creates no pods: {}", why_none(workload)));
+                self.remarks.push(format!("{called} creates no pods: {}", no_pods_reason(workload)));
                 continue;
             };
             let maker = ReplicaBuilder::new(workload, template, place);
             (pods, bytes) = (pods + replicas, bytes + replicas * maker.size);
-            if pods > limits::REPLICAS {
+            if pods > limits::MAX_MANIFEST_PODS {
                 return Err(LimitExceeded::Pods { workload: called, pods });
             }
-            if bytes > limits::OF_REPLICAS {
+            if bytes > limits::MAX_MANIFEST_POD_BYTES {
                 return Err(LimitExceeded::Bytes(called));
             }
             let count = counts.entry((namespace, name)).or_default();
@@ -250,7 +252,7 @@ impl Applied {
                 let (pod, claims) = maker.replica(number, &entry);
                 self.pods.push(pod);
                 for object in claims.into_iter().map(Object::from) {
-                    self.objects.0.entry(key(&object)).or_insert(NewObject { object, is_made: true });
+                    self.objects.0.entry(key(&object)).or_insert(NewObject { object, created_by_controller: true });
                 }
             }
         }
@@ -258,8 +260,8 @@ impl Applied {
     }
 }
 
-fn why_none(workload: &Workload) -> String {
-    match (&workload.referred, workload.kind) {
+fn no_pods_reason(workload: &Workload) -> String {
+    match (&workload.template_source, workload.kind) {
         (_, WorkloadKind::Job | WorkloadKind::CronJob) if workload.replicas == 0 => {
             "parallelism or completions is 0".to_owned()
         }
@@ -271,7 +273,7 @@ fn why_none(workload: &Workload) -> String {
 
 impl NewObjects {
     /// Merges an existing cluster object into its manifest. An object that is bound or allocated is not replaced.
-    pub fn meet(&mut self, existing: &Object) {
+    pub fn merge_existing(&mut self, existing: &Object) {
         // Most objects are pods, so avoid allocating a key for them.
         if self.0.is_empty() || existing.kind() == Kind::Pod {
             return;
@@ -284,7 +286,7 @@ impl NewObjects {
             Object::ResourceClaim(claim) => claim.status.allocation.is_some(),
             _ => false,
         };
-        if is_in_use || new.is_made {
+        if is_in_use || new.created_by_controller {
             self.0.remove(&key);
             return;
         }
@@ -298,7 +300,7 @@ impl NewObjects {
     }
 
     /// Returns the remaining objects, which the caller adds after the cluster's objects.
-    pub fn into_each(self) -> impl Iterator<Item = Object> {
+    pub fn into_objects(self) -> impl Iterator<Item = Object> {
         self.0.into_values().map(|new| new.object)
     }
 }

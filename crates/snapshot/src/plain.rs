@@ -17,7 +17,7 @@ use serde::de::value::BorrowedStrDeserializer;
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde::forward_to_deserialize_any;
 
-pub(super) use self::lines::belongs;
+pub(super) use self::lines::block_line_has_content;
 use self::lines::{Line, Lines};
 use self::scalar::{Scalar, entry, is_item};
 
@@ -45,7 +45,8 @@ pub(super) fn read<'de, S: DeserializeSeed<'de>>(text: &'de str, seed: S) -> Res
         return Err(NeedsFullParser);
     }
     let mut lines = Lines::new(text);
-    let value = seed.deserialize(Node { lines: &mut lines, floor: 0, place: Place::Below { is_value: false } })?;
+    let value =
+        seed.deserialize(Node { lines: &mut lines, min_indent: 0, position: Position::Below { is_value: false } })?;
     if lines.line.is_some() { Err(NeedsFullParser) } else { Ok(value) }
 }
 
@@ -58,15 +59,15 @@ fn has_lone_return(text: &[u8]) -> bool {
 struct Node<'a, 'de> {
     lines: &'a mut Lines<'de>,
     /// The minimum indentation of the value's lines.
-    floor: usize,
-    place: Place<'de>,
+    min_indent: usize,
+    position: Position<'de>,
 }
 
 /// The position at which a value starts.
 #[derive(Clone, Copy)]
-enum Place<'de> {
+enum Position<'de> {
     /// On the same line as its key or dash.
-    Behind(&'de str),
+    Inline(&'de str),
     /// On the following lines. A list that is a key's value can have the same indentation as the key.
     Below { is_value: bool },
     /// On the current line, continuing below.
@@ -83,32 +84,32 @@ enum Shape<'de> {
 impl<'de> Node<'_, 'de> {
     /// Determines the value's type. Advances to the first line of a collection, or to the line after a scalar.
     fn shape(&mut self) -> Result<Shape<'de>, NeedsFullParser> {
-        if let Place::Behind(text) = self.place {
+        if let Position::Inline(text) = self.position {
             let scalar = match text {
-                "|" | "|-" | "|+" => Scalar::literal(text, self.lines.literal(self.floor)),
-                _ => Scalar::of(text)?,
+                "|" | "|-" | "|+" => Scalar::literal(text, self.lines.literal(self.min_indent)),
+                _ => Scalar::parse(text)?,
             };
             self.lines.next()?;
             // An indented next line would continue the scalar, which is not supported.
-            return if self.at_hand().is_some() { Err(NeedsFullParser) } else { Ok(Shape::Scalar(scalar)) };
+            return if self.current_line().is_some() { Err(NeedsFullParser) } else { Ok(Shape::Scalar(scalar)) };
         }
-        if let Place::Below { is_value } = self.place {
+        if let Position::Below { is_value } = self.position {
             self.lines.next()?;
             match self.lines.line {
-                Some(line) if is_value && line.indent + 1 == self.floor && is_item(line.text) => {
+                Some(line) if is_value && line.indent + 1 == self.min_indent && is_item(line.text) => {
                     return Ok(Shape::List { indent: line.indent });
                 }
-                _ if self.at_hand().is_none() => return Ok(Shape::Scalar(Scalar::Null)),
+                _ if self.current_line().is_none() => return Ok(Shape::Scalar(Scalar::Null)),
                 _ => {}
             }
         }
-        let Line { indent, text } = self.at_hand().ok_or(NeedsFullParser)?;
+        let Line { indent, text } = self.current_line().ok_or(NeedsFullParser)?;
         Ok(if is_item(text) { Shape::List { indent } } else { Shape::Map { indent } })
     }
 
     /// Returns the current line if it belongs to the value.
-    fn at_hand(&self) -> Option<Line<'de>> {
-        self.lines.line.filter(|line| line.indent >= self.floor)
+    fn current_line(&self) -> Option<Line<'de>> {
+        self.lines.line.filter(|line| line.indent >= self.min_indent)
     }
 
     fn scalar(mut self) -> Result<Scalar<'de>, NeedsFullParser> {
@@ -119,15 +120,15 @@ impl<'de> Node<'_, 'de> {
     }
 
     fn skip(self) -> Result<(), NeedsFullParser> {
-        let is_list = matches!(self.place, Place::Below { is_value: true });
-        if matches!(self.place, Place::Here) && self.at_hand().is_none_or(|line| is_item(line.text)) {
+        let is_list = matches!(self.position, Position::Below { is_value: true });
+        if matches!(self.position, Position::Here) && self.current_line().is_none_or(|line| is_item(line.text)) {
             return Err(NeedsFullParser);
         }
-        if let Place::Behind(text) = self.place {
+        if let Position::Inline(text) = self.position {
             match text.as_bytes() {
-                [quote @ (b'"' | b'\''), ..] if Scalar::of(text).is_err() => {
+                [quote @ (b'"' | b'\''), ..] if Scalar::parse(text).is_err() => {
                     // The quoted string continues on the following lines.
-                    let last = self.lines.skip(self.floor, false);
+                    let last = self.lines.skip(self.min_indent, false);
                     return if last.as_bytes().last() == Some(quote) {
                         self.lines.next()
                     } else {
@@ -139,7 +140,7 @@ impl<'de> Node<'_, 'de> {
                 _ => {}
             }
         }
-        self.lines.skip(self.floor, is_list);
+        self.lines.skip(self.min_indent, is_list);
         self.lines.next()
     }
 }
@@ -164,16 +165,16 @@ impl<'de> Deserializer<'de> for Node<'_, 'de> {
     }
 
     fn deserialize_option<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, NeedsFullParser> {
-        match self.place {
-            Place::Behind("null" | "~") => {
+        match self.position {
+            Position::Inline("null" | "~") => {
                 self.scalar()?;
                 visitor.visit_none()
             }
-            Place::Below { .. } => match self.shape()? {
+            Position::Below { .. } => match self.shape()? {
                 Shape::Scalar(_) => visitor.visit_none(),
                 Shape::Map { indent } | Shape::List { indent } => {
-                    let floor = self.floor.min(indent);
-                    visitor.visit_some(Node { lines: self.lines, floor, place: Place::Here })
+                    let floor = self.min_indent.min(indent);
+                    visitor.visit_some(Node { lines: self.lines, min_indent: floor, position: Position::Here })
                 }
             },
             _ => visitor.visit_some(self),
@@ -238,8 +239,9 @@ impl<'de> MapAccess<'de> for Entries<'_, 'de> {
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, NeedsFullParser> {
-        let place = if self.value.is_empty() { Place::Below { is_value: true } } else { Place::Behind(self.value) };
-        seed.deserialize(Node { lines: self.lines, floor: self.indent + 1, place })
+        let place =
+            if self.value.is_empty() { Position::Below { is_value: true } } else { Position::Inline(self.value) };
+        seed.deserialize(Node { lines: self.lines, min_indent: self.indent + 1, position: place })
     }
 }
 
@@ -262,13 +264,13 @@ impl<'de> SeqAccess<'de> for Items<'_, 'de> {
         }
         let behind = text.get(1..).unwrap_or_default().trim_start_matches(' ');
         let place = if behind.is_empty() {
-            Place::Below { is_value: false }
+            Position::Below { is_value: false }
         } else if is_item(behind) || entry(behind)?.is_some() {
             self.lines.line = Some(Line { indent: indent + text.len() - behind.len(), text: behind });
-            Place::Here
+            Position::Here
         } else {
-            Place::Behind(behind)
+            Position::Inline(behind)
         };
-        seed.deserialize(Node { lines: self.lines, floor: self.indent + 1, place }).map(Some)
+        seed.deserialize(Node { lines: self.lines, min_indent: self.indent + 1, position: place }).map(Some)
     }
 }

@@ -19,7 +19,7 @@ const EXTENSIONS: [&str; 3] = [".yaml", ".yml", ".json"];
 const GZIP: [u8; 2] = [0x1f, 0x8b];
 
 /// Size of the read buffer for compressed input.
-const PACKED: usize = 64 << 10;
+const GZIP_BUFFER_BYTES: usize = 64 << 10;
 
 /// The name of `-` in messages.
 const STDIN: &str = "standard input";
@@ -41,23 +41,23 @@ impl From<PathBuf> for Source {
 
 /// A file of a source.
 #[derive(Debug)]
-pub(super) struct Found {
+pub(super) struct InputFile {
     /// `None` for standard input.
     path: Option<PathBuf>,
     /// Whether the file was found in a directory, which can also contain unrelated files.
-    pub(super) is_of_folder: bool,
+    pub(super) in_directory: bool,
 }
 
 impl Source {
     /// Fails if standard input is specified more than once.
     pub(super) fn ensure_stdin_once(sources: &[Self]) -> Result<(), ReadError> {
         let is_twice = sources.iter().filter(|source| **source == Self::Stdin).count() > 1;
-        if is_twice { Err(LineError::from(Cause::Twice).of(STDIN)) } else { Ok(()) }
+        if is_twice { Err(LineError::from(Cause::StdinRepeated).in_file(STDIN)) } else { Ok(()) }
     }
 
     /// Returns whether `path` is an existing file with a supported extension.
-    pub fn is_file_of_objects(path: &Path) -> bool {
-        counts(&path.to_string_lossy().to_lowercase()) && path.is_file()
+    pub fn is_supported_file(path: &Path) -> bool {
+        has_supported_extension(&path.to_string_lossy().to_lowercase()) && path.is_file()
     }
 
     /// Returns the name to use in messages.
@@ -71,21 +71,21 @@ impl Source {
     /// Opens a source that is not a directory.
     pub(super) fn open(self) -> Result<Text<'static>, Cause> {
         match self {
-            Self::Path(path) => Found { path: Some(path), is_of_folder: false }.open(),
-            Self::Stdin => Found { path: None, is_of_folder: false }.open(),
+            Self::Path(path) => InputFile { path: Some(path), in_directory: false }.open(),
+            Self::Stdin => InputFile { path: None, in_directory: false }.open(),
         }
     }
 
     /// Lists the source's files. Files in a directory are sorted by name.
-    pub(super) fn files(&self) -> Result<Vec<Found>, ReadError> {
-        let Self::Path(path) = self else { return Ok(vec![Found { path: None, is_of_folder: false }]) };
+    pub(super) fn files(&self) -> Result<Vec<InputFile>, ReadError> {
+        let Self::Path(path) = self else { return Ok(vec![InputFile { path: None, in_directory: false }]) };
         if !path.is_dir() {
-            return Ok(vec![Found { path: Some(path.clone()), is_of_folder: false }]);
+            return Ok(vec![InputFile { path: Some(path.clone()), in_directory: false }]);
         }
         let mut files = Vec::new();
         walk(path, &mut files)?;
         if files.is_empty() {
-            return Err(LineError::from(Cause::NoFile).of(&path.display().to_string()));
+            return Err(LineError::from(Cause::NoFile).in_file(&path.display().to_string()));
         }
         Ok(files)
     }
@@ -93,8 +93,8 @@ impl Source {
 
 /// Recursively collects the supported files in a directory. Skips hidden entries, and symlinks to directories because
 /// they can form cycles.
-fn walk(folder: &Path, files: &mut Vec<Found>) -> Result<(), ReadError> {
-    let refused = |error: io::Error| LineError::from(Cause::Io(error)).of(&folder.display().to_string());
+fn walk(folder: &Path, files: &mut Vec<InputFile>) -> Result<(), ReadError> {
+    let refused = |error: io::Error| LineError::from(Cause::Io(error)).in_file(&folder.display().to_string());
     let entries = fs::read_dir(folder).and_then(Iterator::collect::<io::Result<Vec<_>>>);
     let mut entries = entries.map_err(refused)?;
     entries.sort_by_key(fs::DirEntry::file_name);
@@ -106,52 +106,55 @@ fn walk(folder: &Path, files: &mut Vec<Found>) -> Result<(), ReadError> {
         }
         if entry.file_type().map_err(refused)?.is_dir() {
             walk(&path, files)?;
-        } else if counts(&name) && path.is_file() {
-            files.push(Found { path: Some(path), is_of_folder: true });
+        } else if has_supported_extension(&name) && path.is_file() {
+            files.push(InputFile { path: Some(path), in_directory: true });
         }
     }
     Ok(())
 }
 
-fn counts(name: &str) -> bool {
+fn has_supported_extension(name: &str) -> bool {
     let name = name.strip_suffix(".gz").unwrap_or(name);
     EXTENSIONS.iter().any(|extension| name.ends_with(extension))
 }
 
-impl Found {
+impl InputFile {
     /// Returns the name to use in messages.
     pub(super) fn name(&self) -> String {
         self.path.as_ref().map_or_else(|| STDIN.to_owned(), |path| path.display().to_string())
     }
 
     pub(super) fn open(&self) -> Result<Text<'static>, Cause> {
-        let Some(path) = &self.path else { return unpacked(io::stdin().lock()) };
+        let Some(path) = &self.path else { return open_text(io::stdin().lock()) };
         let file = File::open(path)?;
-        if file.metadata()?.len() >= limits::TEXT {
-            return Err(Cause::TooLong);
+        if file.metadata()?.len() >= limits::MAX_FILE_BYTES {
+            return Err(Cause::FileTooLarge);
         }
-        unpacked(file)
+        open_text(file)
     }
 }
 
 /// Opens the input as text, decompressing it if it is gzip.
-pub(super) fn unpacked<'a>(input: impl Read + 'a) -> Result<Text<'a>, Cause> {
-    let (begin, input) = begin(input)?;
+pub(super) fn open_text<'a>(input: impl Read + 'a) -> Result<Text<'a>, Cause> {
+    let (begin, input) = peek_prefix(input)?;
     if begin.starts_with(&GZIP) {
-        let packed = Counted { input, bytes: 0 };
-        decoded(Unpacked { text: MultiGzDecoder::new(BufReader::with_capacity(PACKED, packed)), bytes: 0 })
+        let packed = CountingReader { input, bytes: 0 };
+        decoded(LimitedGzReader {
+            text: MultiGzDecoder::new(BufReader::with_capacity(GZIP_BUFFER_BYTES, packed)),
+            bytes: 0,
+        })
     } else {
         decoded(input)
     }
 }
 
 /// A reader that counts bytes.
-struct Counted<R> {
+struct CountingReader<R> {
     input: R,
     bytes: u64,
 }
 
-impl<R: Read> Read for Counted<R> {
+impl<R: Read> Read for CountingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.input.read(buffer)?;
         self.bytes += read as u64;
@@ -160,17 +163,17 @@ impl<R: Read> Read for Counted<R> {
 }
 
 /// A gzip reader that fails if the compression ratio exceeds the limit.
-struct Unpacked<R> {
-    text: MultiGzDecoder<BufReader<Counted<R>>>,
+struct LimitedGzReader<R> {
+    text: MultiGzDecoder<BufReader<CountingReader<R>>>,
     bytes: u64,
 }
 
-impl<R: Read> Read for Unpacked<R> {
+impl<R: Read> Read for LimitedGzReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.text.read(buffer)?;
         self.bytes += read as u64;
         let packed = self.text.get_ref().get_ref().bytes;
-        if self.bytes > limits::UNPACKED_FROM && self.bytes / limits::UNPACKED > packed {
+        if self.bytes > limits::RATIO_CHECK_MIN_BYTES && self.bytes / limits::MAX_COMPRESSION_RATIO > packed {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
         Ok(read)
@@ -179,7 +182,7 @@ impl<R: Read> Read for Unpacked<R> {
 
 /// Converts the input to UTF-8 without a byte order mark.
 fn decoded<'a>(input: impl Read + 'a) -> Result<Text<'a>, Cause> {
-    let (begin, mut input) = begin(input)?;
+    let (begin, mut input) = peek_prefix(input)?;
     match encoding(&begin) {
         Some(encoding) => Ok(Text::new(DecodeReaderBytesBuilder::new().encoding(Some(encoding)).build(input))),
         None => {
@@ -203,8 +206,8 @@ fn encoding(begin: &[u8]) -> Option<&'static Encoding> {
 }
 
 /// Returns the first four bytes, and a reader for the entire input.
-fn begin<'a>(mut input: impl Read + 'a) -> Result<(Vec<u8>, impl Read + 'a), Cause> {
+fn peek_prefix<'a>(mut input: impl Read + 'a) -> Result<(Vec<u8>, impl Read + 'a), Cause> {
     let mut begin = Vec::with_capacity(4);
-    input.by_ref().take(4).read_to_end(&mut begin).map_err(Cause::of_reading)?;
+    input.by_ref().take(4).read_to_end(&mut begin).map_err(Cause::from_read_error)?;
     Ok((begin.clone(), Cursor::new(begin).chain(input)))
 }

@@ -17,10 +17,10 @@ pub(super) struct Store {
 }
 
 /// Separator between namespace and name. It sorts before any valid character, so keys sort by namespace, then name.
-const BETWEEN: char = '\0';
+const SEPARATOR: char = '\0';
 
 /// Initial buffer size in bytes, which is enough for most objects.
-const ROOM: usize = 4096;
+const INITIAL_CAPACITY: usize = 4096;
 
 /// A stored object.
 #[derive(Debug)]
@@ -32,11 +32,11 @@ pub(super) struct Entry {
     version: Option<u64>,
     /// The object as JSON, followed by its namespace and name.
     text: Box<str>,
-    json: usize,
+    json_len: usize,
 }
 
 impl Entry {
-    pub(super) fn of(object: &Object) -> Result<Self, Cause> {
+    pub(super) fn from_object(object: &Object) -> Result<Self, Cause> {
         let metadata = object.metadata();
         if metadata.name.is_empty() {
             return Err(Cause::Malformed(format!(
@@ -44,7 +44,7 @@ impl Entry {
                 object.kind().name()
             )));
         }
-        let mut json = Vec::with_capacity(ROOM);
+        let mut json = Vec::with_capacity(INITIAL_CAPACITY);
         let written = serde_json::to_writer(&mut json, object).map_err(|error| error.to_string());
         let json = written.and_then(|()| String::from_utf8(json).map_err(|error| error.to_string()));
         let entry = Self::new(object.kind(), json.map_err(Cause::Malformed)?, &metadata.namespace, &metadata.name);
@@ -56,10 +56,10 @@ impl Entry {
     pub(super) fn new(kind: Kind, mut text: String, namespace: &str, name: &str) -> Self {
         let json = text.len();
         text.push_str(namespace);
-        text.push(BETWEEN);
+        text.push(SEPARATOR);
         text.push_str(name);
         // Copy the text, because shrinking the allocation may not free its spare capacity.
-        Self { kind, created: None, version: None, text: Box::from(text.as_str()), json }
+        Self { kind, created: None, version: None, text: Box::from(text.as_str()), json_len: json }
     }
 
     pub(super) fn kind(&self) -> Kind {
@@ -67,20 +67,20 @@ impl Entry {
     }
 
     fn name(&self) -> &str {
-        self.text.get(self.json..).unwrap_or_default()
+        self.text.get(self.json_len..).unwrap_or_default()
     }
 
     fn json(&self) -> &str {
-        self.text.get(..self.json).unwrap_or_default()
+        self.text.get(..self.json_len).unwrap_or_default()
     }
 
     /// Returns the key that sorts by kind, namespace and name.
-    fn place(&self) -> (Kind, &str) {
+    fn sort_key(&self) -> (Kind, &str) {
         (self.kind, self.name())
     }
 
     /// Compares two versions of an object. The newer one is greater. They are equal if the metadata cannot decide.
-    fn age(&self, other: &Self) -> Ordering {
+    fn cmp_recency(&self, other: &Self) -> Ordering {
         let compare =
             |mine: Option<u64>, other: Option<u64>| mine.zip(other).map_or(Ordering::Equal, |(a, b)| a.cmp(&b));
         let created = self.created.zip(other.created).map_or(Ordering::Equal, |(a, b)| a.cmp(&b));
@@ -90,14 +90,14 @@ impl Entry {
 
 /// Objects that appeared in different versions without metadata that shows which is newer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Contradiction {
+pub struct VersionConflict {
     /// The number of conflicts.
     pub objects: usize,
     /// The first conflicting object, such as `Pod shop/web-1`.
     pub first: String,
 }
 
-impl fmt::Display for Contradiction {
+impl fmt::Display for VersionConflict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { objects, first } = self;
         match objects {
@@ -125,22 +125,22 @@ impl Store {
     pub(super) fn add(&mut self, entry: Entry) -> Result<(), Cause> {
         self.bytes += entry.text.len();
         self.entries.push(entry);
-        if self.bytes > limits::KEPT { Err(Cause::TooMany) } else { Ok(()) }
+        if self.bytes > limits::MAX_STORE_BYTES { Err(Cause::StoreFull) } else { Ok(()) }
     }
 
     /// Sorts the entries and keeps the newest version of each object, or the last one read if that is unknown.
-    pub(super) fn settle(&mut self) -> Option<Contradiction> {
-        self.entries.sort_by(|one, other| one.place().cmp(&other.place()));
-        let mut contradiction: Option<Contradiction> = None;
+    pub(super) fn sort_and_dedup(&mut self) -> Option<VersionConflict> {
+        self.entries.sort_by(|one, other| one.sort_key().cmp(&other.sort_key()));
+        let mut contradiction: Option<VersionConflict> = None;
         self.entries.dedup_by(|later, kept| {
-            if later.place() != kept.place() {
+            if later.sort_key() != kept.sort_key() {
                 return false;
             }
-            let age = later.age(kept);
+            let age = later.cmp_recency(kept);
             if age == Ordering::Equal && later.json() != kept.json() {
-                let name = kept.name().trim_start_matches(BETWEEN).replace(BETWEEN, "/");
+                let name = kept.name().trim_start_matches(SEPARATOR).replace(SEPARATOR, "/");
                 let first = || format!("{} {name}", kept.kind.name());
-                contradiction.get_or_insert_with(|| Contradiction { objects: 0, first: first() }).objects += 1;
+                contradiction.get_or_insert_with(|| VersionConflict { objects: 0, first: first() }).objects += 1;
             }
             if age != Ordering::Less {
                 std::mem::swap(later, kept);
@@ -161,7 +161,7 @@ impl Store {
     }
 
     /// Deserializes the objects one at a time, and frees each entry as it is returned.
-    pub(super) fn into_each(self) -> impl Iterator<Item = Result<Object, serde_json::Error>> {
+    pub(super) fn into_objects(self) -> impl Iterator<Item = Result<Object, serde_json::Error>> {
         self.entries.into_iter().map(|entry| object(&entry))
     }
 }

@@ -3,11 +3,11 @@
 use super::error::Cause;
 
 /// Maximum number of characters of a line that an error quotes.
-const SHOWN: usize = 80;
+const EXCERPT_CHARS: usize = 80;
 
 /// Magic numbers of unsupported formats: zip, xz, zstd and bzip2. The tar signature follows the first file name, and is
 /// checked separately.
-const PACKED: [&[u8]; 4] = [b"PK\x03\x04", b"\xfd7zXZ\0", b"\x28\xb5\x2f\xfd", b"BZh9"];
+const ARCHIVE_MAGIC: [&[u8]; 4] = [b"PK\x03\x04", b"\xfd7zXZ\0", b"\x28\xb5\x2f\xfd", b"BZh9"];
 
 /// The error for a line that is indented with a tab.
 pub(super) const TAB: &str = "found a tab, but YAML must be indented with spaces";
@@ -22,16 +22,16 @@ const FAILURES: [&str; 5] = [
 ];
 
 /// Returns an error if the first bytes of a file show that it is not text.
-pub(super) fn no_text(begin: &[u8]) -> Option<Cause> {
-    if PACKED.iter().any(|packed| begin.starts_with(packed)) || begin.get(257..262) == Some(b"ustar") {
-        return Some(Cause::Packed);
+pub(super) fn detect_binary(begin: &[u8]) -> Option<Cause> {
+    if ARCHIVE_MAGIC.iter().any(|packed| begin.starts_with(packed)) || begin.get(257..262) == Some(b"ustar") {
+        return Some(Cause::UnsupportedArchive);
     }
-    let nuls = begin.iter().take(SHOWN).filter(|byte| **byte == 0).count();
+    let nuls = begin.iter().take(EXCERPT_CHARS).filter(|byte| **byte == 0).count();
     (nuls > 0).then_some(Cause::Nul)
 }
 
 /// Returns an error if an unindented line cannot be an entry of an object.
-pub(super) fn problem(line: &[u8]) -> Option<Cause> {
+pub(super) fn check_line(line: &[u8]) -> Option<Cause> {
     // Fast path: most lines are ordinary entries.
     let word = line.split(|byte| !byte.is_ascii_alphanumeric()).next().unwrap_or_default();
     let is_entry = line.get(word.len()) == Some(&b':') && !word.is_empty();
@@ -44,29 +44,29 @@ pub(super) fn problem(line: &[u8]) -> Option<Cause> {
     if line.contains(&0) {
         return Some(Cause::Nul);
     }
-    let text = String::from_utf8_lossy(line.get(..4 * SHOWN).unwrap_or(line));
+    let text = String::from_utf8_lossy(line.get(..4 * EXCERPT_CHARS).unwrap_or(line));
     let text = text.trim_end();
     if FAILURES.iter().any(|failure| text.starts_with(failure)) {
-        return Some(Cause::Failure(shown(text)));
+        return Some(Cause::Failure(excerpt(text)));
     }
     if text.starts_with("Warning: ") || is_log(text) {
-        return Some(Cause::StrayLine(shown(text)));
+        return Some(Cause::StrayLine(excerpt(text)));
     }
     if text.starts_with(['"', '\'', '#', '-', '?', '&', '!', '*', '%', '{', '[']) {
         return None;
     }
     if text.starts_with("<<<<<<<") {
-        return Some(Cause::StrayLine(shown(text)));
+        return Some(Cause::StrayLine(excerpt(text)));
     }
     if text.starts_with('<') {
-        return Some(Cause::Page);
+        return Some(Cause::Html);
     }
     if is_table(text) {
         return Some(Cause::Table);
     }
     let is_entry = text.contains(": ") || text.ends_with(':');
     let is_prompt = ["kubectl ", "oc ", "cat "].iter().any(|command| text.contains(command)) || text.starts_with("$ ");
-    (is_prompt || !is_entry).then(|| Cause::StrayLine(shown(text)))
+    (is_prompt || !is_entry).then(|| Cause::StrayLine(excerpt(text)))
 }
 
 /// Returns whether the line is a table header, such as `NAME   STATUS   ROLES`.
@@ -82,8 +82,8 @@ fn is_log(text: &str) -> bool {
     matches!(begin.as_slice(), [b'I' | b'W' | b'E' | b'F', digits @ .., b' '] if digits.len() == 4 && digits.iter().all(u8::is_ascii_digit))
 }
 
-fn shown(text: &str) -> String {
-    let mut shown: String = text.chars().take(SHOWN).collect();
+fn excerpt(text: &str) -> String {
+    let mut shown: String = text.chars().take(EXCERPT_CHARS).collect();
     if shown.len() < text.len() {
         shown.push('…');
     }

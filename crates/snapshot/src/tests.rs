@@ -9,9 +9,9 @@ use std::path::Path;
 use belay_simulate::objects::Object;
 
 use super::*;
-use belay_testing::Folder;
+use belay_testing::TempDir;
 
-fn read_paths(paths: &[&Path]) -> Result<(Vec<Object>, Read), String> {
+fn read_paths(paths: &[&Path]) -> Result<(Vec<Object>, InputInfo), String> {
     let sources: Vec<Source> = paths.iter().map(|path| Source::from(path.to_path_buf())).collect();
     let mut objects = Vec::new();
     let about = read(&sources, &mut |object| objects.push(object)).map_err(|error| error.to_string())?;
@@ -19,8 +19,8 @@ fn read_paths(paths: &[&Path]) -> Result<(Vec<Object>, Read), String> {
 }
 
 /// Reads `bytes` from a temporary file, and strips the directory from errors.
-fn read_bytes(name: &str, bytes: &[u8]) -> Result<(Vec<Object>, Read), String> {
-    let folder = Folder::new();
+fn read_bytes(name: &str, bytes: &[u8]) -> Result<(Vec<Object>, InputInfo), String> {
+    let folder = TempDir::new();
     let file = folder.path().join(name);
     std::fs::write(&file, bytes).unwrap();
     read_paths(&[&file]).map_err(|error| error.replace(&format!("{}/", folder.path().display()), ""))

@@ -17,9 +17,9 @@ pub(super) struct Text<'a> {
     at: usize,
     line: u64,
     /// The saved position and its line number.
-    kept: Option<(usize, u64)>,
+    checkpoint: Option<(usize, u64)>,
     ended: bool,
-    left: u64,
+    remaining_bytes: u64,
 }
 
 impl<'a> Text<'a> {
@@ -29,9 +29,9 @@ impl<'a> Text<'a> {
             buffer: Vec::new(),
             at: 0,
             line: 1,
-            kept: None,
+            checkpoint: None,
             ended: false,
-            left: limits::TEXT,
+            remaining_bytes: limits::MAX_FILE_BYTES,
         }
     }
 
@@ -56,36 +56,37 @@ impl<'a> Text<'a> {
     }
 
     /// Reads another chunk into the buffer. Returns `false` at the end of the input.
-    pub(super) fn more(&mut self) -> Result<bool, Cause> {
+    pub(super) fn read_more(&mut self) -> Result<bool, Cause> {
         if self.ended {
             return Ok(false);
         }
-        let is_too_long = self.kept.is_some_and(|(at, _)| self.buffer.len() - at > limits::DOCUMENT);
+        let is_too_long = self.checkpoint.is_some_and(|(at, _)| self.buffer.len() - at > limits::MAX_DOCUMENT_BYTES);
         if is_too_long {
-            self.kept = None;
+            self.checkpoint = None;
         }
-        if self.rest().len() > limits::PIECE {
-            return Err(Cause::TooLarge);
+        if self.rest().len() > limits::MAX_OBJECT_BYTES {
+            return Err(Cause::ObjectTooLarge);
         }
-        let done = self.kept.map_or(self.at, |(at, _)| at);
+        let done = self.checkpoint.map_or(self.at, |(at, _)| at);
         if done > self.buffer.len() / 2 {
             self.buffer.drain(..done);
             self.at -= done;
-            self.kept = self.kept.map(|(_, line)| (0, line));
+            self.checkpoint = self.checkpoint.map(|(_, line)| (0, line));
         }
         if is_too_long {
             self.buffer.shrink_to(0);
         }
-        let read = self.input.by_ref().take(CHUNK).read_to_end(&mut self.buffer).map_err(Cause::of_reading)?;
+        let read = self.input.by_ref().take(CHUNK).read_to_end(&mut self.buffer).map_err(Cause::from_read_error)?;
         self.ended = read == 0;
-        self.left = self.left.checked_sub(read as u64).filter(|left| *left > 0).ok_or(Cause::TooLong)?;
+        self.remaining_bytes =
+            self.remaining_bytes.checked_sub(read as u64).filter(|left| *left > 0).ok_or(Cause::FileTooLarge)?;
         Ok(!self.ended)
     }
 
     /// Returns the byte at `offset`, or `None` past the end of the input.
     pub(super) fn byte(&mut self, offset: usize) -> Result<Option<u8>, Cause> {
         while self.rest().len() <= offset {
-            if !self.more()? {
+            if !self.read_more()? {
                 return Ok(None);
             }
         }
@@ -100,7 +101,7 @@ impl<'a> Text<'a> {
                 return Ok(seen + found + 1);
             }
             seen = self.rest().len();
-            if !self.more()? {
+            if !self.read_more()? {
                 return Ok(seen);
             }
         }
@@ -114,13 +115,13 @@ impl<'a> Text<'a> {
     }
 
     /// Saves the current position for [`Text::rewind`].
-    pub(super) fn keep(&mut self) {
-        self.kept = Some((self.at, self.line));
+    pub(super) fn set_checkpoint(&mut self) {
+        self.checkpoint = Some((self.at, self.line));
     }
 
     /// Returns to the checkpoint. Returns `false` if it was discarded because the document is too large.
-    pub(super) fn go_back(&mut self) -> bool {
-        let Some((at, line)) = self.kept.take() else { return false };
+    pub(super) fn rewind(&mut self) -> bool {
+        let Some((at, line)) = self.checkpoint.take() else { return false };
         (self.at, self.line) = (at, line);
         true
     }

@@ -4,9 +4,9 @@ use belay_simulate::objects::Kind;
 use belay_simulate::plan::Unread;
 use belay_simulate::{Builder, Options};
 
-use super::Read;
+use super::InputInfo;
 
-impl Read {
+impl InputInfo {
     /// Returns whether the kind was read. For a kind with no objects, this needs a header or an empty typed list.
     pub fn has_read(&self, kind: Kind) -> bool {
         self.kinds.contains(&kind) || self.header.as_ref().is_some_and(|header| header.has_read(kind))
@@ -14,7 +14,7 @@ impl Read {
 
     /// Passes the kinds that were read and Karpenter's metrics to the builder. Returns the cluster's options.
     pub fn configure_builder(&self, builder: &mut Builder) -> Options {
-        Kind::ALL.iter().filter(|kind| self.has_read(**kind)).for_each(|kind| builder.has_read(*kind));
+        Kind::ALL.iter().filter(|kind| self.has_read(**kind)).for_each(|kind| builder.mark_read(*kind));
         let header = self.header.as_ref();
         builder.karpenter_metrics(header.and_then(|header| header.karpenter_metrics.clone()).unwrap_or_default());
         let kubernetes_version = header.and_then(|header| header.server_version.as_deref()?.parse().ok());

@@ -34,7 +34,7 @@ pub(super) enum WorkloadKind {
 
 impl WorkloadKind {
     /// Returns the workload kind for an API group and kind name.
-    pub(super) fn of(group: &str, kind: &str) -> Option<Self> {
+    pub(super) fn from_group_kind(group: &str, kind: &str) -> Option<Self> {
         Some(match (group, kind) {
             ("", "Pod") => Self::Pod,
             ("", "ReplicationController") => Self::ReplicationController,
@@ -64,7 +64,7 @@ pub(super) struct Workload {
     /// `None` if the manifest has no template with containers.
     pub(super) template: Option<Template>,
     /// The Deployment that provides a Rollout's template (`workloadRef`).
-    pub(super) referred: Option<String>,
+    pub(super) template_source: Option<String>,
     /// A StatefulSet's `volumeClaimTemplates`, each with the template's name.
     pub(super) volume_claim_templates: Vec<PersistentVolumeClaim>,
     /// The ordinal of a StatefulSet's first pod.
@@ -85,7 +85,7 @@ pub(super) struct Template {
 
 /// An object or template with a `spec` of type `S`. Fields are optional because Helm charts often render `null`.
 #[derive(Deserialize)]
-struct Written<S> {
+struct RawObject<S> {
     metadata: Option<Meta>,
     spec: Option<S>,
 }
@@ -108,9 +108,9 @@ struct Spec<P> {
     parallelism: Option<u32>,
     completions: Option<u32>,
     completion_mode: Option<String>,
-    template: Option<Written<P>>,
-    job_template: Option<Box<Written<Self>>>,
-    volume_claim_templates: Option<Vec<Written<PersistentVolumeClaimSpec>>>,
+    template: Option<RawObject<P>>,
+    job_template: Option<Box<RawObject<Self>>>,
+    volume_claim_templates: Option<Vec<RawObject<PersistentVolumeClaimSpec>>>,
     ordinals: Option<Ordinals>,
     workload_ref: Option<WorkloadRef>,
 }
@@ -140,17 +140,17 @@ struct Volume {
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Ephemeral {
-    volume_claim_template: Option<Written<PersistentVolumeClaimSpec>>,
+    volume_claim_template: Option<RawObject<PersistentVolumeClaimSpec>>,
 }
 
 /// The workload's `spec`, if the kind has one, and the pod template.
-type Parts<P> = (Option<Spec<P>>, Option<Written<P>>);
+type Parts<P> = (Option<Spec<P>>, Option<RawObject<P>>);
 
 fn parts<P: DeserializeOwned>(kind: WorkloadKind, text: &str, syntax: Syntax) -> Result<Parts<P>, Malformed> {
     if kind == WorkloadKind::Pod {
         return Ok((None, Some(read(text, syntax, PhantomData)?)));
     }
-    let mut spec = read(text, syntax, PhantomData::<Written<Spec<P>>>)?.spec;
+    let mut spec = read(text, syntax, PhantomData::<RawObject<Spec<P>>>)?.spec;
     if kind == WorkloadKind::CronJob {
         spec = spec.and_then(|spec| spec.job_template?.spec);
     }
@@ -161,12 +161,15 @@ fn parts<P: DeserializeOwned>(kind: WorkloadKind, text: &str, syntax: Syntax) ->
 impl Workload {
     /// Reads an object of this kind.
     pub(super) fn read(kind: WorkloadKind, text: &str, syntax: Syntax) -> Result<Self, Malformed> {
-        let meta = read(text, syntax, PhantomData::<Written<serde::de::IgnoredAny>>)?.metadata.unwrap_or_default();
+        let meta = read(text, syntax, PhantomData::<RawObject<serde::de::IgnoredAny>>)?.metadata.unwrap_or_default();
         let name = meta.name.filter(|name| !name.is_empty());
         let is_generated = name.is_none();
         let name = name.or_else(|| Some(meta.generate_name?.trim_end_matches('-').to_owned()));
         let Some(name) = name.filter(|name| !name.is_empty()) else {
-            return Err(Malformed { line: 1, message: format!("{kind:?} has no metadata.name or metadata.generateName") });
+            return Err(Malformed {
+                line: 1,
+                message: format!("{kind:?} has no metadata.name or metadata.generateName"),
+            });
         };
         let (spec, template) = parts::<PodSpec>(kind, text, syntax)?;
         let volumes = parts::<Volumes>(kind, text, syntax)?.1.and_then(|template| template.spec?.volumes);
@@ -176,19 +179,19 @@ impl Workload {
             name,
             is_generated,
             replicas: 1,
-            template: template.and_then(|template| Template::of(template, volumes.unwrap_or_default())),
-            referred: None,
+            template: template.and_then(|template| Template::from_raw(template, volumes.unwrap_or_default())),
+            template_source: None,
             volume_claim_templates: Vec::new(),
             first_ordinal: 0,
             is_indexed: false,
         };
         if let Some(spec) = spec {
-            workload.count_by(spec);
+            workload.apply_spec(spec);
         }
         Ok(workload)
     }
 
-    fn count_by(&mut self, spec: Spec<PodSpec>) {
+    fn apply_spec(&mut self, spec: Spec<PodSpec>) {
         self.replicas = match self.kind {
             WorkloadKind::Job | WorkloadKind::CronJob => {
                 spec.parallelism.unwrap_or(1).min(spec.completions.unwrap_or(u32::MAX))
@@ -198,14 +201,14 @@ impl Workload {
         .into();
         self.is_indexed = spec.completion_mode.as_deref() == Some("Indexed");
         self.first_ordinal = spec.ordinals.and_then(|ordinals| ordinals.start).unwrap_or_default().into();
-        self.referred = spec.workload_ref.and_then(|of| of.name);
+        self.template_source = spec.workload_ref.and_then(|of| of.name);
         let claims = spec.volume_claim_templates.into_iter().flatten();
         self.volume_claim_templates = claims.filter_map(|one| Some(claim(one.metadata?.name?, one.spec))).collect();
     }
 }
 
 impl Template {
-    fn of(written: Written<PodSpec>, volumes: Vec<Volume>) -> Option<Self> {
+    fn from_raw(written: RawObject<PodSpec>, volumes: Vec<Volume>) -> Option<Self> {
         let meta = written.metadata.unwrap_or_default();
         let ephemeral = |volume: Volume| Some(claim(volume.name, volume.ephemeral?.volume_claim_template?.spec));
         Some(Self {

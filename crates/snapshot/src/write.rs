@@ -8,9 +8,9 @@ use serde_json::json;
 
 use super::decode::{CONFIG_KEY, PART_OF_LABEL};
 use super::header::{self, Header};
-use super::{Cluster, Read};
+use super::{Cluster, InputInfo};
 
-impl Read {
+impl InputInfo {
     /// Builds the header for a snapshot of this input.
     fn header(&self) -> Header {
         let mut header = self.header.clone().unwrap_or_else(|| Header::new(None));
@@ -38,8 +38,8 @@ impl Cluster {
             comma = ",";
             begin.and_then(|()| out.write_all(json.get(1..).unwrap_or_default().as_bytes()))
         };
-        line(header::API_VERSION, header::KIND, &text(&self.about.header())?)?;
-        for configuration in &self.about.configurations {
+        line(header::API_VERSION, header::KIND, &text(&self.info.header())?)?;
+        for configuration in &self.info.configurations {
             let metadata = json!({"name": configuration.name, "namespace": configuration.namespace, "labels": {PART_OF_LABEL.0: PART_OF_LABEL.1}});
             line("v1", "ConfigMap", &text(&json!({"metadata": metadata, "data": {CONFIG_KEY: configuration.text}}))?)?;
         }

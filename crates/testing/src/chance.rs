@@ -2,14 +2,14 @@
 
 /// A deterministic random number generator.
 #[derive(Debug, Clone)]
-pub struct Chance(u64);
+pub struct SeededRng(u64);
 
-impl Chance {
-    pub fn of_seed(seed: u64) -> Self {
+impl SeededRng {
+    pub fn from_seed(seed: u64) -> Self {
         Self(seed)
     }
 
-    pub fn number(&mut self) -> u64 {
+    pub fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -19,7 +19,7 @@ impl Chance {
 
     /// Returns a number in `0..end`.
     pub fn below(&mut self, end: usize) -> usize {
-        (self.number() % end as u64) as usize
+        (self.next_u64() % end as u64) as usize
     }
 
     /// Returns `true` with a probability of 1 in `times`.
@@ -28,12 +28,12 @@ impl Chance {
     }
 
     /// Returns a random element of `choices`.
-    pub fn of<T: Copy>(&mut self, choices: &[T]) -> T {
+    pub fn choose<T: Copy>(&mut self, choices: &[T]) -> T {
         choices[self.below(choices.len())]
     }
 
     /// Returns a random UID.
     pub fn uid(&mut self) -> String {
-        format!("{:016x}", self.number())
+        format!("{:016x}", self.next_u64())
     }
 }

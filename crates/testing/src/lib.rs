@@ -13,9 +13,9 @@ pub fn repository() -> &'static Path {
 }
 
 /// A temporary directory that is removed when the value is dropped.
-pub struct Folder(PathBuf);
+pub struct TempDir(PathBuf);
 
-impl Folder {
+impl TempDir {
     /// Creates an empty directory.
     #[expect(clippy::new_without_default, reason = "a default value should not create a directory")]
     pub fn new() -> Self {
@@ -39,7 +39,7 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for TempDir {
     fn drop(&mut self) {
         let _ = std::fs::remove_dir_all(&self.0);
     }

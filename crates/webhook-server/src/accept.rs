@@ -29,7 +29,7 @@ pub(super) async fn until(
     let mut back_off = BACK_OFF.0;
     loop {
         let accepted = async {
-            let permit = find_room(&room, shared).await?;
+            let permit = acquire_slot(&room, shared).await?;
             let (stream, _) = listener.accept().await?;
             Ok((permit, stream))
         };
@@ -43,7 +43,7 @@ pub(super) async fn until(
                 back_off = BACK_OFF.0;
                 start(permit, stream);
             }
-            Err(error) if is_of_one_connection(&error) => {}
+            Err(error) if is_connection_error(&error) => {}
             Err(error) => {
                 shared.telemetry.accept_failed();
                 tracing::warn!(%error, pause = ?back_off, "failed to accept a connection; retrying");
@@ -58,18 +58,18 @@ pub(super) async fn until(
     while let Ok(permit) = Arc::clone(&room).try_acquire_owned() {
         match listener.accept().now_or_never() {
             Some(Ok((stream, _))) => start(permit, stream),
-            Some(Err(error)) if is_of_one_connection(&error) => {}
+            Some(Err(error)) if is_connection_error(&error) => {}
             _ => return,
         }
     }
 }
 
 /// Waits for a connection slot. If all slots are in use, requests that an idle connection close.
-async fn find_room(room: &Arc<Semaphore>, shared: &Shared) -> Result<OwnedSemaphorePermit, Error> {
+async fn acquire_slot(room: &Arc<Semaphore>, shared: &Shared) -> Result<OwnedSemaphorePermit, Error> {
     if let Ok(permit) = Arc::clone(room).try_acquire_owned() {
         return Ok(permit);
     }
-    let spare_after = shared.options.spare_after;
+    let spare_after = shared.options.reclaim_idle_after;
     let mut looking = interval(spare_after.max(BACK_OFF.0));
     let permit = Arc::clone(room).acquire_owned();
     let mut permit = pin!(permit);
@@ -79,8 +79,8 @@ async fn find_room(room: &Arc<Semaphore>, shared: &Shared) -> Result<OwnedSemaph
             // The semaphore is never closed, so this does not fail.
             permit = &mut permit => return permit.map_err(Error::other),
             _ = looking.tick() => {
-                if shared.connections.make_room(spare_after) {
-                    shared.telemetry.made_room();
+                if shared.connections.close_one_idle(spare_after) {
+                    shared.telemetry.idle_connection_closed();
                 }
             }
         }
@@ -88,6 +88,6 @@ async fn find_room(room: &Arc<Semaphore>, shared: &Shared) -> Result<OwnedSemaph
 }
 
 /// Returns whether the error affects only the connection being accepted, and not the next one (accept(2)).
-fn is_of_one_connection(error: &Error) -> bool {
+fn is_connection_error(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::ConnectionAborted | ErrorKind::ConnectionReset | ErrorKind::ConnectionRefused)
 }

@@ -33,27 +33,27 @@ use super::{Phase, Shared, request};
 const MAX_HEAD: usize = 32 << 10;
 
 /// Read buffer size. Most reviews fit. Unbuffered, rustls reads 4 KiB at a time, and each read costs more than the copy.
-const READ_AT_ONCE: usize = 16 << 10;
+const READ_BUFFER_SIZE: usize = 16 << 10;
 
 /// The HTTP/2 ping interval and timeout. They limit how long a dead peer occupies a connection.
 const PING: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(20));
 
 /// The handshake failure that is logged as a warning, because calls keep failing until an operator intervenes.
-pub(super) const REFUSED: &str = "PeerRefused";
+pub(super) const PEER_REFUSED: &str = "PeerRefused";
 
 /// Serves one connection until it closes.
-pub(super) async fn live(shared: Arc<Shared>, stream: TcpStream, phase: watch::Receiver<Phase>) {
+pub(super) async fn run(shared: Arc<Shared>, stream: TcpStream, phase: watch::Receiver<Phase>) {
     let _open = shared.telemetry.connection();
     // Responses are small and latency-sensitive. If the socket is already closed, the next read reports it.
     let _ = stream.set_nodelay(true);
-    let place = shared.connections.join();
+    let place = shared.connections.register();
     let Some(tls) = shared.tls.clone() else { return serve(&shared, &place, stream, false, phase).await };
     let mut cut = phase.clone();
     let handshake = timeout(shared.options.handshake_timeout, handshake(&tls, stream));
     let finished = tokio::select! {
         finished = handshake => finished,
         () = place.close_requested() => return,
-        () = reached(&mut cut, Phase::Cut) => return note_cut(&shared, 0),
+        () = reached(&mut cut, Phase::Aborting) => return count_aborted(&shared, 0),
     };
     match finished.unwrap_or(Err("Timeout")) {
         Ok(stream) => {
@@ -62,7 +62,7 @@ pub(super) async fn live(shared: Arc<Shared>, stream: TcpStream, phase: watch::R
         }
         Err(reason) => {
             shared.telemetry.handshake_failed(reason);
-            if reason == REFUSED {
+            if reason == PEER_REFUSED {
                 log_refusal(&shared);
             }
         }
@@ -71,7 +71,7 @@ pub(super) async fn live(shared: Arc<Shared>, stream: TcpStream, phase: watch::R
 
 /// Performs the TLS handshake. On failure, returns the reason as a metric label value.
 async fn handshake(tls: &TlsAcceptor, stream: TcpStream) -> Result<TlsStream<BufReader<TcpStream>>, &'static str> {
-    tls.accept(BufReader::with_capacity(READ_AT_ONCE, stream)).await.map_err(|error| {
+    tls.accept(BufReader::with_capacity(READ_BUFFER_SIZE, stream)).await.map_err(|error| {
         let reason = handshake_failure(&error);
         tracing::debug!(%error, reason, "TLS handshake failed");
         reason
@@ -83,7 +83,7 @@ fn handshake_failure(error: &io::Error) -> &'static str {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
         Some(rustls::Error::AlertReceived(
             Alert::UnknownCA | Alert::BadCertificate | Alert::CertificateUnknown | Alert::CertificateExpired,
-        )) => REFUSED,
+        )) => PEER_REFUSED,
         Some(rustls::Error::General(reason)) if reason.contains("no server certificate chain") => "NoCertificate",
         Some(_) => "Protocol",
         None => "PeerClosed",
@@ -119,7 +119,7 @@ async fn serve<S>(
     let builder = builder(shared, is_h2);
     let mut connection = pin!(builder.serve_connection(io, service));
     let (mut leave, mut cut) = (phase.clone(), phase);
-    let leave_at = if is_h2 { Phase::Leaving } else { Phase::Closing };
+    let leave_at = if is_h2 { Phase::Lingering } else { Phase::Closing };
     let mut is_leaving = false;
     let idle_timeout = shared.options.idle_timeout;
     let mut idle = interval_at(Instant::now() + idle_timeout, idle_timeout);
@@ -134,7 +134,7 @@ async fn serve<S>(
                 }
                 return;
             }
-            () = asked_to_leave(&mut leave, leave_at, activity), if !is_leaving => {
+            () = shutdown_requested(&mut leave, leave_at, activity), if !is_leaving => {
                 is_leaving = true;
                 connection.as_mut().graceful_shutdown();
             }
@@ -149,7 +149,7 @@ async fn serve<S>(
                     connection.as_mut().graceful_shutdown();
                 }
             }
-            () = reached(&mut cut, Phase::Cut) => return note_cut(shared, activity.active()),
+            () = reached(&mut cut, Phase::Aborting) => return count_aborted(shared, activity.active()),
             // hyper enforces the idle timeout for HTTP/1.1, but not for HTTP/2.
             _ = idle.tick(), if is_h2 => {
                 if heads == activity.heads() && activity.active() == 0 {
@@ -174,9 +174,9 @@ fn builder(shared: &Shared, is_h2: bool) -> Builder<TokioExecutor> {
     builder
 }
 
-async fn asked_to_leave(phase: &mut watch::Receiver<Phase>, at: Phase, activity: &Activity) {
+async fn shutdown_requested(phase: &mut watch::Receiver<Phase>, at: Phase, activity: &Activity) {
     reached(phase, at).await;
-    activity.first().await;
+    activity.wait_for_first_request().await;
 }
 
 /// Waits until the server reaches phase `at` or a later one. Never completes if the server was dropped.
@@ -186,7 +186,7 @@ async fn reached(phase: &mut watch::Receiver<Phase>, at: Phase) {
     }
 }
 
-fn note_cut(shared: &Shared, requests: usize) {
-    shared.cut_connections.fetch_add(1, Ordering::Relaxed);
-    shared.cut_requests.fetch_add(requests, Ordering::Relaxed);
+fn count_aborted(shared: &Shared, requests: usize) {
+    shared.aborted_connections.fetch_add(1, Ordering::Relaxed);
+    shared.aborted_requests.fetch_add(requests, Ordering::Relaxed);
 }

@@ -24,7 +24,7 @@ pub(super) struct Connections {
 
 struct Member {
     activity: Arc<Activity>,
-    go: Arc<Notify>,
+    close: Arc<Notify>,
 }
 
 /// A connection's registration, which is removed on drop.
@@ -32,36 +32,36 @@ pub(super) struct ConnectionSlot<'a> {
     connections: &'a Connections,
     number: u64,
     pub(super) activity: Arc<Activity>,
-    go: Arc<Notify>,
+    close: Arc<Notify>,
 }
 
 impl Connections {
     /// Registers a new connection.
-    pub(super) fn join(&self) -> ConnectionSlot<'_> {
+    pub(super) fn register(&self) -> ConnectionSlot<'_> {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         let (activity, go) = (Arc::new(Activity::default()), Arc::new(Notify::new()));
-        self.members.lock().insert(number, Member { activity: Arc::clone(&activity), go: Arc::clone(&go) });
-        ConnectionSlot { connections: self, number, activity, go }
+        self.members.lock().insert(number, Member { activity: Arc::clone(&activity), close: Arc::clone(&go) });
+        ConnectionSlot { connections: self, number, activity, close: go }
     }
 
     /// Requests that one connection close if it has been idle for `idle_for`. Returns false if there is none.
     ///
     /// Connections that have never sent a request are always selected first, even if they are too new to close. Otherwise a
     /// client that keeps reconnecting could displace API servers that are briefly idle.
-    pub(super) fn make_room(&self, idle_for: Duration) -> bool {
+    pub(super) fn close_one_idle(&self, idle_for: Duration) -> bool {
         let now = Instant::now();
         let members = self.members.lock();
         let idle = members.values().filter_map(|member| Some((member.activity.idle_since()?, member)));
         let missed_least = idle.min_by_key(|(since, member)| (member.activity.heads() > 0, *since));
         let spare = missed_least.filter(|(since, _)| now.duration_since(*since) >= idle_for);
-        spare.inspect(|(_, member)| member.go.notify_one()).is_some()
+        spare.inspect(|(_, member)| member.close.notify_one()).is_some()
     }
 }
 
 impl ConnectionSlot<'_> {
     /// Waits until this connection is selected for closing.
     pub(super) async fn close_requested(&self) {
-        self.go.notified().await;
+        self.close.notified().await;
     }
 }
 

@@ -38,17 +38,17 @@ impl Default for Activity {
 }
 
 /// A guard for one in-flight request.
-pub(super) struct Active<'a>(&'a Activity);
+pub(super) struct InFlightGuard<'a>(&'a Activity);
 
 impl Activity {
     /// Records that a head was read. The request is in flight until the guard is dropped.
-    pub(super) fn begin(&self) -> Active<'_> {
+    pub(super) fn begin(&self) -> InFlightGuard<'_> {
         self.active.fetch_add(1, Ordering::Relaxed);
         if self.heads.fetch_add(1, Ordering::Relaxed) == 0 {
             // Cannot fail: only the first request sets it.
             let _ = self.first.set(());
         }
-        Active(self)
+        InFlightGuard(self)
     }
 
     /// Returns the number of in-flight requests.
@@ -66,12 +66,12 @@ impl Activity {
         self.heads.load(Ordering::Relaxed)
     }
 
-    pub(super) async fn first(&self) {
+    pub(super) async fn wait_for_first_request(&self) {
         self.first.wait().await;
     }
 }
 
-impl Drop for Active<'_> {
+impl Drop for InFlightGuard<'_> {
     fn drop(&mut self) {
         *self.0.idle_since.lock() = Instant::now();
         self.0.active.fetch_sub(1, Ordering::Relaxed);
@@ -87,12 +87,12 @@ pub(super) struct HeadTimer<S> {
     /// When the partially received head must be complete.
     deadline: Option<Instant>,
     /// Created only if a read has to wait, because most heads arrive in one piece.
-    running: Option<Pin<Box<Sleep>>>,
+    timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl<S> HeadTimer<S> {
     pub(super) fn new(stream: S, limit: Option<Duration>, activity: Arc<Activity>) -> Self {
-        Self { stream, limit, activity, heads: 0, deadline: None, running: None }
+        Self { stream, limit, activity, heads: 0, deadline: None, timer: None }
     }
 }
 
@@ -104,7 +104,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for HeadTimer<S> {
         let heads = self.activity.heads();
         if heads != self.heads {
             self.heads = heads;
-            (self.deadline, self.running) = (None, None);
+            (self.deadline, self.timer) = (None, None);
         }
         if self.activity.active() > 0 {
             return read;
@@ -112,7 +112,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for HeadTimer<S> {
         match read {
             Poll::Pending => {
                 let Some(deadline) = self.deadline else { return Poll::Pending };
-                ready!(self.running.get_or_insert_with(|| Box::pin(sleep_until(deadline))).as_mut().poll(cx));
+                ready!(self.timer.get_or_insert_with(|| Box::pin(sleep_until(deadline))).as_mut().poll(cx));
                 Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "timed out reading the request headers")))
             }
             Poll::Ready(Ok(())) if buf.filled().len() > before => {

@@ -46,7 +46,7 @@ pub use request::{Unserved, UnservedReason};
 pub use telemetry::Telemetry;
 
 /// How long to wait for aborted connections to close. They close immediately unless a handler blocks its thread.
-const CUT_BOUND: Duration = Duration::from_secs(1);
+const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The server's limits. The defaults suit admission webhooks.
 #[derive(Clone, Debug)]
@@ -59,7 +59,7 @@ pub struct Options {
     pub max_connections: usize,
     /// How long a connection must be idle before it can be closed to free a slot. An API server's connections are only
     /// briefly idle while it has requests to send.
-    pub spare_after: Duration,
+    pub reclaim_idle_after: Duration,
     /// Maximum time from accepting a connection to completing its TLS handshake.
     pub handshake_timeout: Duration,
     /// Maximum time from the first to the last byte of an HTTP/1.1 request head.
@@ -89,7 +89,7 @@ impl Default for Options {
         Self {
             name: "webhook",
             max_connections: 1024,
-            spare_after: Duration::from_secs(1),
+            reclaim_idle_after: Duration::from_secs(1),
             handshake_timeout: Duration::from_secs(5),
             head_timeout: Duration::from_secs(5),
             stall_timeout: Duration::from_secs(5),
@@ -118,11 +118,11 @@ pub struct Server {
 
 /// The work that was aborted during shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Drained {
+pub struct ShutdownReport {
     /// Connections that were still open at the end of the drain period.
-    pub cut_connections: usize,
+    pub aborted_connections: usize,
     /// In-flight requests on those connections. Each is a failed webhook call.
-    pub cut_requests: usize,
+    pub aborted_requests: usize,
 }
 
 /// The server's shutdown phase, which every connection watches.
@@ -130,11 +130,11 @@ pub struct Drained {
 enum Phase {
     Serving,
     /// Shutdown has started. Requests are still served, and clients are asked to reconnect.
-    Leaving,
+    Lingering,
     /// No new connections; idle ones are closed.
     Closing,
     /// The remaining connections are dropped.
-    Cut,
+    Aborting,
 }
 
 /// The state shared by all connections.
@@ -147,9 +147,9 @@ struct Shared {
     in_flight: Semaphore,
     budget: Semaphore,
     connections: Connections,
-    leaving: AtomicBool,
-    cut_connections: AtomicUsize,
-    cut_requests: AtomicUsize,
+    shutting_down: AtomicBool,
+    aborted_connections: AtomicUsize,
+    aborted_requests: AtomicUsize,
     /// Throttles the warning that a client does not trust the serving certificate.
     refusal_log: LogThrottle,
 }
@@ -201,16 +201,16 @@ impl Server {
     /// Serves until `terminate` is canceled, and then shuts down within [`linger`](Options::linger) plus
     /// [`drain`](Options::drain) plus one second. The caller must fail its readiness check when `terminate` is canceled.
     /// Socket errors do not stop the server.
-    pub async fn serve(self, listener: TcpListener, terminate: CancellationToken) -> Drained {
+    pub async fn serve(self, listener: TcpListener, terminate: CancellationToken) -> ShutdownReport {
         let Self { tls, router, options, fallback, telemetry } = self;
         let (linger, drain) = (options.linger, options.drain);
         let shared = Arc::new(Shared {
             in_flight: Semaphore::new(options.max_in_flight),
             budget: Semaphore::new(request::kibibytes(options.body_budget) as usize),
             connections: Connections::default(),
-            leaving: AtomicBool::new(false),
-            cut_connections: AtomicUsize::new(0),
-            cut_requests: AtomicUsize::new(0),
+            shutting_down: AtomicBool::new(false),
+            aborted_connections: AtomicUsize::new(0),
+            aborted_requests: AtomicUsize::new(0),
             refusal_log: LogThrottle::new(),
             tls,
             router,
@@ -223,12 +223,12 @@ impl Server {
 
         let lingered = async {
             terminate.cancelled().await;
-            shared.leaving.store(true, Ordering::Relaxed);
-            phase.send_replace(Phase::Leaving);
+            shared.shutting_down.store(true, Ordering::Relaxed);
+            phase.send_replace(Phase::Lingering);
             sleep(linger).await;
         };
         accept::until(lingered, &listener, &shared, |permit, stream| {
-            let life = connection::live(Arc::clone(&shared), stream, phase.subscribe());
+            let life = connection::run(Arc::clone(&shared), stream, phase.subscribe());
             tasks.spawn(async move {
                 life.await;
                 drop(permit);
@@ -240,8 +240,8 @@ impl Server {
         phase.send_replace(Phase::Closing);
         tasks.close();
         if timeout(drain, tasks.wait()).await.is_err() {
-            phase.send_replace(Phase::Cut);
-            if timeout(CUT_BOUND, tasks.wait()).await.is_err() {
+            phase.send_replace(Phase::Aborting);
+            if timeout(ABORT_TIMEOUT, tasks.wait()).await.is_err() {
                 tracing::warn!(
                     connections = tasks.len(),
                     "connections did not close during shutdown because a handler is blocking its thread; this is a bug"
@@ -249,6 +249,9 @@ impl Server {
             }
         }
         let count = |counter: &AtomicUsize| counter.load(Ordering::Relaxed);
-        Drained { cut_connections: count(&shared.cut_connections), cut_requests: count(&shared.cut_requests) }
+        ShutdownReport {
+            aborted_connections: count(&shared.aborted_connections),
+            aborted_requests: count(&shared.aborted_requests),
+        }
     }
 }

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Minimum interval between messages. Frequent repeats would push other messages out of the recent logs.
-const EVERY: Duration = Duration::from_mins(1);
+const MIN_INTERVAL: Duration = Duration::from_mins(1);
 
 /// The time at which a message was last logged.
 #[derive(Debug, Default)]
@@ -22,7 +22,7 @@ impl LogThrottle {
     pub fn is_due(&self) -> bool {
         let now = Instant::now();
         let mut told = self.0.lock();
-        let is_due = told.is_none_or(|told| now.duration_since(told) >= EVERY);
+        let is_due = told.is_none_or(|told| now.duration_since(told) >= MIN_INTERVAL);
         if is_due {
             *told = Some(now);
         }

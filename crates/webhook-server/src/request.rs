@@ -23,7 +23,7 @@ use super::head_timer::Activity;
 
 /// How much of an oversized body to read and discard, as a multiple of the body limit. Closing the connection while the
 /// client is still sending resets it, and the 413 response is lost.
-const DISCARD: usize = 4;
+const DISCARD_FACTOR: usize = 4;
 
 /// Maximum size of a small body. Reviews of pods are about 8 kB, and reviews of evictions about 1 kB.
 const SMALL_BODY: usize = 32 << 10;
@@ -60,9 +60,9 @@ pub struct Unserved<'a> {
 }
 
 /// The reason why a body could not be read.
-enum Unread {
+enum BodyError {
     TooLarge,
-    NoRoom,
+    BudgetExhausted,
     Slow,
     Broken,
 }
@@ -73,7 +73,7 @@ pub(super) async fn answer(shared: &Shared, activity: &Activity, request: Reques
     let _active = activity.begin();
     let has_connection_header = request.version() <= Version::HTTP_11;
     let mut response = respond(shared, request).await;
-    if has_connection_header && shared.leaving.load(Ordering::Relaxed) {
+    if has_connection_header && shared.shutting_down.load(Ordering::Relaxed) {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
     response
@@ -85,26 +85,26 @@ async fn respond(shared: &Shared, request: Request<Incoming>) -> Response {
     let permit = shared.in_flight.try_acquire();
     let (parts, incoming) = request.into_parts();
     let may_wait = parts.version <= Version::HTTP_11;
-    let read = by(deadline, pin!(read(shared, incoming, permit.is_ok(), may_wait))).await;
-    let (body, _room) = match read.unwrap_or(Err(Unread::Slow)) {
+    let read = with_deadline(deadline, pin!(read(shared, incoming, permit.is_ok(), may_wait))).await;
+    let (body, _room) = match read.unwrap_or(Err(BodyError::Slow)) {
         Ok(read) => read,
-        Err(unread) => return refuse(shared, &unread),
+        Err(unread) => return reject_body(shared, &unread),
     };
     let uri = parts.uri.clone();
     let content_type = parts.headers.get(CONTENT_TYPE).cloned();
     let fallback_answer = |reason: UnservedReason| {
         shared.telemetry.unserved(reason.name());
-        let Some(fallback) = &shared.fallback else { return plain_answer(shared, reason) };
+        let Some(fallback) = &shared.fallback else { return default_fallback(shared, reason) };
         let unserved = Unserved { reason, uri: &uri, content_type: content_type.as_ref(), body: &body };
         catch_unwind(AssertUnwindSafe(|| fallback(unserved)))
-            .unwrap_or_else(|_| plain(shared, StatusCode::INTERNAL_SERVER_ERROR, "internal error"))
+            .unwrap_or_else(|_| text_response(shared, StatusCode::INTERNAL_SERVER_ERROR, "internal error"))
     };
     if permit.is_err() {
         return fallback_answer(UnservedReason::Overloaded);
     }
     let request = Request::from_parts(parts, Body::from(body.clone()));
     let handled = async { shared.router.clone().oneshot(request).await };
-    let answered = by(deadline, pin!(AssertUnwindSafe(handled).catch_unwind())).await;
+    let answered = with_deadline(deadline, pin!(AssertUnwindSafe(handled).catch_unwind())).await;
     match answered {
         Ok(Ok(Ok(response))) => response,
         Ok(Ok(Err(never))) => match never {},
@@ -114,7 +114,7 @@ async fn respond(shared: &Shared, request: Request<Incoming>) -> Response {
 }
 
 /// Works like [`timeout_at`], but sets no timer if the future is immediately ready, as most bodies and responses are.
-async fn by<T>(deadline: Instant, mut work: Pin<&mut impl Future<Output = T>>) -> Result<T, Elapsed> {
+async fn with_deadline<T>(deadline: Instant, mut work: Pin<&mut impl Future<Output = T>>) -> Result<T, Elapsed> {
     match poll_immediate(work.as_mut()).await {
         Some(done) => Ok(done),
         None => timeout_at(deadline, work).await,
@@ -122,21 +122,21 @@ async fn by<T>(deadline: Instant, mut work: Pin<&mut impl Future<Output = T>>) -
 }
 
 /// A memory reservation for one body.
-enum Room<'a> {
+enum BodyMemory<'a> {
     /// A small body within the in-flight limit. That limit already bounds its memory, so a large body never delays an
     /// ordinary review.
-    Free,
+    Exempt,
     /// A share of the body budget, which is returned on drop.
     Reserved { _share: SemaphorePermit<'a> },
 }
 
-impl<'a> Room<'a> {
+impl<'a> BodyMemory<'a> {
     /// Reserves `expected` bytes, or the body limit if the size is unknown. Reserving incrementally could deadlock, with
     /// each body holding a part and waiting for the rest. Returns `None` if the budget is exhausted and `may_wait` is false.
-    async fn find(shared: &'a Shared, expected: Option<usize>, is_in_flight: bool, may_wait: bool) -> Option<Self> {
+    async fn reserve(shared: &'a Shared, expected: Option<usize>, is_in_flight: bool, may_wait: bool) -> Option<Self> {
         let limit = shared.options.body_limit;
         if is_in_flight && expected.is_some_and(|bytes| bytes <= SMALL_BODY) {
-            return Some(Self::Free);
+            return Some(Self::Exempt);
         }
         let share = kibibytes(expected.unwrap_or(limit)).min(kibibytes(shared.options.body_budget));
         let share = if may_wait {
@@ -158,42 +158,42 @@ async fn read(
     mut incoming: Incoming,
     is_in_flight: bool,
     may_wait: bool,
-) -> Result<(Bytes, Room<'_>), Unread> {
+) -> Result<(Bytes, BodyMemory<'_>), BodyError> {
     let limit = shared.options.body_limit;
     let expected = incoming.size_hint().exact().map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
-    if expected.is_some_and(|bytes| bytes > limit.saturating_mul(DISCARD)) {
-        return Err(Unread::TooLarge);
+    if expected.is_some_and(|bytes| bytes > limit.saturating_mul(DISCARD_FACTOR)) {
+        return Err(BodyError::TooLarge);
     }
     let room = match expected {
         Some(bytes) if bytes > limit => None,
-        _ => Room::find(shared, expected, is_in_flight, may_wait).await,
+        _ => BodyMemory::reserve(shared, expected, is_in_flight, may_wait).await,
     };
-    let (mut size, mut body) = (0_usize, Pieces::default());
+    let (mut size, mut body) = (0_usize, BodyBuffer::default());
     while let Some(frame) = incoming.frame().await {
-        let Ok(data) = frame.map_err(|_| Unread::Broken)?.into_data() else { continue };
+        let Ok(data) = frame.map_err(|_| BodyError::Broken)?.into_data() else { continue };
         size += data.len();
-        if size > limit.saturating_mul(DISCARD) {
-            return Err(Unread::TooLarge);
+        if size > limit.saturating_mul(DISCARD_FACTOR) {
+            return Err(BodyError::TooLarge);
         }
         if room.is_some() && size <= limit {
             body.push(data, expected.unwrap_or(limit));
         }
     }
     match room {
-        _ if size > limit => Err(Unread::TooLarge),
-        None => Err(Unread::NoRoom),
-        Some(room) => Ok((body.whole(), room)),
+        _ if size > limit => Err(BodyError::TooLarge),
+        None => Err(BodyError::BudgetExhausted),
+        Some(room) => Ok((body.into_bytes(), room)),
     }
 }
 
 /// A buffer for an incoming body. Most bodies arrive in one chunk and are never copied.
 #[derive(Default)]
-struct Pieces {
+struct BodyBuffer {
     first: Bytes,
     joined: Option<BytesMut>,
 }
 
-impl Pieces {
+impl BodyBuffer {
     fn push(&mut self, data: Bytes, expected: usize) {
         if self.first.is_empty() {
             self.first = data;
@@ -207,7 +207,7 @@ impl Pieces {
         joined.extend_from_slice(&data);
     }
 
-    fn whole(self) -> Bytes {
+    fn into_bytes(self) -> Bytes {
         self.joined.map_or(self.first, BytesMut::freeze)
     }
 }
@@ -217,26 +217,30 @@ pub(super) fn kibibytes(bytes: usize) -> u32 {
     u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX)
 }
 
-fn refuse(shared: &Shared, unread: &Unread) -> Response {
+fn reject_body(shared: &Shared, unread: &BodyError) -> Response {
     let (reason, status, text) = match unread {
-        Unread::TooLarge => ("TooLarge", StatusCode::PAYLOAD_TOO_LARGE, "the body is too large"),
-        Unread::NoRoom => ("NoRoom", StatusCode::SERVICE_UNAVAILABLE, "too many concurrent requests with large bodies"),
-        Unread::Slow => ("SlowBody", StatusCode::REQUEST_TIMEOUT, "timed out reading the body"),
-        Unread::Broken => ("BrokenBody", StatusCode::BAD_REQUEST, "the body is incomplete or malformed"),
+        BodyError::TooLarge => ("TooLarge", StatusCode::PAYLOAD_TOO_LARGE, "the body is too large"),
+        BodyError::BudgetExhausted => {
+            ("NoRoom", StatusCode::SERVICE_UNAVAILABLE, "too many concurrent requests with large bodies")
+        }
+        BodyError::Slow => ("SlowBody", StatusCode::REQUEST_TIMEOUT, "timed out reading the body"),
+        BodyError::Broken => ("BrokenBody", StatusCode::BAD_REQUEST, "the body is incomplete or malformed"),
     };
     shared.telemetry.unserved(reason);
-    plain(shared, status, text)
+    text_response(shared, status, text)
 }
 
 /// Returns the response to use if no fallback is set.
-fn plain_answer(shared: &Shared, reason: UnservedReason) -> Response {
+fn default_fallback(shared: &Shared, reason: UnservedReason) -> Response {
     match reason {
-        UnservedReason::Overloaded => plain(shared, StatusCode::SERVICE_UNAVAILABLE, "too many concurrent requests"),
-        UnservedReason::Panicked => plain(shared, StatusCode::INTERNAL_SERVER_ERROR, "internal error"),
-        UnservedReason::TimedOut => plain(shared, StatusCode::SERVICE_UNAVAILABLE, "the handler timed out"),
+        UnservedReason::Overloaded => {
+            text_response(shared, StatusCode::SERVICE_UNAVAILABLE, "too many concurrent requests")
+        }
+        UnservedReason::Panicked => text_response(shared, StatusCode::INTERNAL_SERVER_ERROR, "internal error"),
+        UnservedReason::TimedOut => text_response(shared, StatusCode::SERVICE_UNAVAILABLE, "the handler timed out"),
     }
 }
 
-fn plain(shared: &Shared, status: StatusCode, text: &'static str) -> Response {
+fn text_response(shared: &Shared, status: StatusCode, text: &'static str) -> Response {
     (status, format!("{}: {text}\n", shared.options.name)).into_response()
 }

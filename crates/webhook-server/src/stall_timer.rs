@@ -17,22 +17,22 @@ pub(super) struct StallTimer<S> {
     stream: S,
     limit: Duration,
     /// Runs while a write waits for the peer.
-    running: Option<Pin<Box<Sleep>>>,
+    timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl<S> StallTimer<S> {
     pub(super) fn new(stream: S, limit: Duration) -> Self {
-        Self { stream, limit, running: None }
+        Self { stream, limit, timer: None }
     }
 
     /// Returns the result of a write, or an error if the write has been pending for too long.
-    fn judge<T>(&mut self, cx: &mut Context<'_>, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+    fn check_stall<T>(&mut self, cx: &mut Context<'_>, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if written.is_ready() {
-            self.running = None;
+            self.timer = None;
             return written;
         }
         let limit = self.limit;
-        let running = self.running.get_or_insert_with(|| Box::pin(sleep(limit)));
+        let running = self.timer.get_or_insert_with(|| Box::pin(sleep(limit)));
         running
             .as_mut()
             .poll(cx)
@@ -49,7 +49,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for StallTimer<S> {
 impl<S: AsyncWrite + Unpin> AsyncWrite for StallTimer<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(cx, buf);
-        self.judge(cx, written)
+        self.check_stall(cx, written)
     }
 
     fn poll_write_vectored(
@@ -58,7 +58,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for StallTimer<S> {
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write_vectored(cx, bufs);
-        self.judge(cx, written)
+        self.check_stall(cx, written)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -67,11 +67,11 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for StallTimer<S> {
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let flushed = Pin::new(&mut self.stream).poll_flush(cx);
-        self.judge(cx, flushed)
+        self.check_stall(cx, flushed)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let shut = Pin::new(&mut self.stream).poll_shutdown(cx);
-        self.judge(cx, shut)
+        self.check_stall(cx, shut)
     }
 }

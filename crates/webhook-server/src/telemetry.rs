@@ -6,7 +6,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use super::connection::REFUSED;
+use super::connection::PEER_REFUSED;
 use super::request::UnservedReason;
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
@@ -51,7 +51,7 @@ impl Telemetry {
             telemetry.unserved.clone(),
         );
         // Initialize the series that alerts use to 0. `increase()` misses the first increment of a new series.
-        telemetry.handshake_failures.get_or_create(&Reason { reason: REFUSED }).inc_by(0);
+        telemetry.handshake_failures.get_or_create(&Reason { reason: PEER_REFUSED }).inc_by(0);
         for reason in
             [UnservedReason::Overloaded, UnservedReason::Panicked, UnservedReason::TimedOut].map(UnservedReason::name)
         {
@@ -91,7 +91,7 @@ impl Telemetry {
         self.accept_failures.inc();
     }
 
-    pub(super) fn made_room(&self) {
+    pub(super) fn idle_connection_closed(&self) {
         self.made_room.inc();
     }
 

@@ -23,72 +23,72 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::Handlers;
-use super::busy::has_room;
+use super::busy::has_annotation_capacity;
 use super::pods::{add_to_metadata, encode};
-use super::review::{Answer, Request};
-use belay_cluster::cache::costs::Costs;
+use super::review::{AdmissionResponse, Request};
+use belay_cluster::cache::costs::DeletionCostCache;
 use belay_cluster::live::pods::LiveReader;
 use belay_cluster::project;
-use belay_cluster::project::cost::LeftOut;
+use belay_cluster::project::cost::CostExclusions;
 use belay_cluster::tasks::without_blocking;
 use belay_cluster::watch::Health;
 use belay_cluster::watch::subset::PodSubset;
 
 /// Maximum number of concurrent pod reads. A scheduler binds a few hundred pods per second, and a read takes milliseconds.
-const MOST_READS: usize = 64;
+const MAX_CONCURRENT_READS: usize = 64;
 
 /// How long pods are bound without a cost after a failed read. This avoids adding load to a struggling API server, and
 /// keeps every bind from waiting for it.
-const REST: Duration = Duration::from_secs(5);
+const READ_BACKOFF: Duration = Duration::from_secs(5);
 
 /// The state of the bindings endpoint.
-pub struct BindTime {
-    pub costs: Costs,
+pub struct BindingState {
+    pub costs: DeletionCostCache,
     /// Health of the watches that populate `costs`.
     pub health: Vec<Health>,
     /// Pods that are excluded from deletion costs.
-    pub left_out: LeftOut,
+    pub left_out: CostExclusions,
     reads: Semaphore,
     /// Queues binds for the cache, so that each waiting bind does not occupy a thread.
-    turn: tokio::sync::Mutex<()>,
-    resting_until: Mutex<Option<Instant>>,
+    cache_queue: tokio::sync::Mutex<()>,
+    backoff_until: Mutex<Option<Instant>>,
 }
 
-impl BindTime {
+impl BindingState {
     /// Creates the state from the cost cache and the health of its watches.
-    pub fn new(costs: Costs, health: Vec<Health>, left_out: LeftOut) -> Self {
-        let (reads, turn) = (Semaphore::new(MOST_READS), tokio::sync::Mutex::default());
-        Self { costs, health, left_out, reads, turn, resting_until: Mutex::default() }
+    pub fn new(costs: DeletionCostCache, health: Vec<Health>, left_out: CostExclusions) -> Self {
+        let (reads, turn) = (Semaphore::new(MAX_CONCURRENT_READS), tokio::sync::Mutex::default());
+        Self { costs, health, left_out, reads, cache_queue: turn, backoff_until: Mutex::default() }
     }
 
     /// Runs a closure on the cache without blocking other requests. The cache may be busy ranking nodes, and a ReplicaSet
     /// with thousands of pods takes milliseconds. Evictions must not wait for either.
-    async fn ask<R>(&self, ask: impl FnOnce(&Costs) -> R) -> R {
-        let _turn = self.turn.lock().await;
+    async fn with_costs<R>(&self, ask: impl FnOnce(&DeletionCostCache) -> R) -> R {
+        let _turn = self.cache_queue.lock().await;
         without_blocking(|| ask(&self.costs))
     }
 
     /// Returns whether every watch has synced and has no persistent error.
-    fn is_trusted(&self) -> bool {
+    fn is_cache_healthy(&self) -> bool {
         self.health.iter().all(|health| health.is_synced() && health.persistent_error().is_none())
     }
 
     /// Reads a pod from the API server. Returns `None` if it does not exist or cannot be read in time.
     async fn read(&self, live: &LiveReader, namespace: &str, name: &str) -> Option<PodSubset> {
-        if self.resting_until.lock().is_some_and(|until| Instant::now() < until) {
+        if self.backoff_until.lock().is_some_and(|until| Instant::now() < until) {
             return None;
         }
         let _permit = self.reads.try_acquire().ok()?;
         match live.read_pod(namespace, name).await {
             Ok(pod) => pod,
             Err(problem) => {
-                *self.resting_until.lock() = Some(Instant::now() + REST);
+                *self.backoff_until.lock() = Some(Instant::now() + READ_BACKOFF);
                 tracing::warn!(
                     %namespace,
                     pod = %name,
                     %problem,
                     "failed to read the pod; binding pods without a deletion cost for the next {}s",
-                    REST.as_secs()
+                    READ_BACKOFF.as_secs()
                 );
                 None
             }
@@ -124,14 +124,14 @@ struct Target<'a> {
 }
 
 /// Handles the review of a Binding.
-pub async fn answer(handlers: &Handlers, request: &Request<'_>) -> Answer {
-    let patch = stamp(handlers, request).await.and_then(encode);
-    Answer { patch, ..Answer::default() }
+pub async fn answer(handlers: &Handlers, request: &Request<'_>) -> AdmissionResponse {
+    let patch = cost_patch(handlers, request).await.and_then(encode);
+    AdmissionResponse { patch, ..AdmissionResponse::default() }
 }
 
-async fn stamp(handlers: &Handlers, request: &Request<'_>) -> Option<Vec<AddOperation>> {
-    let bind_time = handlers.bind_time.as_ref()?;
-    if !bind_time.is_trusted() {
+async fn cost_patch(handlers: &Handlers, request: &Request<'_>) -> Option<Vec<AddOperation>> {
+    let bind_time = handlers.bindings.as_ref()?;
+    if !bind_time.is_cache_healthy() {
         return None;
     }
     let binding: Binding<'_> = serde_json::from_str(request.object?.get()).ok()?;
@@ -144,7 +144,8 @@ async fn stamp(handlers: &Handlers, request: &Request<'_>) -> Option<Vec<AddOper
         let known = cluster.known_set_of(namespace, name);
         known.is_none_or(|set| set.is_some_and(|set| cluster.may_have_value(set, node)))
     };
-    if bind_time.left_out.rules.excludes(namespace) || !bind_time.ask(|costs| costs.read(is_worth_asking)).await {
+    if bind_time.left_out.rules.excludes(namespace) || !bind_time.with_costs(|costs| costs.read(is_worth_asking)).await
+    {
         return None;
     }
     let pod = bind_time.read(handlers.live.as_ref()?, namespace, name).await?;
@@ -158,16 +159,16 @@ async fn stamp(handlers: &Handlers, request: &Request<'_>) -> Option<Vec<AddOper
     let is_dry_run = request.dry_run == Some(true);
     // Compute and record the cost under one lock, so that concurrent binds account for each other.
     let decide = |cluster: &mut Cluster| {
-        let value = cluster.value_at_bind(&known.pod, node, now).filter(|_| has_room(&pod.metadata));
+        let value = cluster.value_at_bind(&known.pod, node, now).filter(|_| has_annotation_capacity(&pod.metadata));
         let adds = value.and_then(|value| patch(&known, &binding.metadata, value));
         if !is_dry_run {
             cluster.assume(&known.pod, node, value.filter(|_| adds.is_some()), now);
         }
         adds
     };
-    let adds = bind_time.ask(|costs| costs.write(decide)).await;
+    let adds = bind_time.with_costs(|costs| costs.write(decide)).await;
     if adds.is_some() && !is_dry_run {
-        handlers.metrics.cost_stamp();
+        handlers.metrics.cost_set_on_binding();
     }
     adds
 }

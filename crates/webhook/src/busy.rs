@@ -15,34 +15,35 @@ use serde_json::json;
 
 use super::Handlers;
 use super::pods::{add_to_metadata, encode};
-use super::review::{Answer, Request};
+use super::review::{AdmissionResponse, Request};
 use belay_cluster::project;
 use belay_cluster::project::busy::MIRROR_ANNOTATION;
 
 /// Handles the review of a pod creation.
-pub fn answer(handlers: &Handlers, request: &Request<'_>) -> Answer {
-    let Some(pod) = read(request) else { return Answer::default() };
-    let Some(number) = governing(handlers, &pod.metadata) else { return Answer::default() };
+pub fn answer(handlers: &Handlers, request: &Request<'_>) -> AdmissionResponse {
+    let Some(pod) = parse_pod(request) else { return AdmissionResponse::default() };
+    let Some(number) = matching_rule(handlers, &pod.metadata) else { return AdmissionResponse::default() };
     let is_real = request.dry_run != Some(true);
-    let marks = stamp(handlers, number, &pod).filter(|marks| !marks.is_empty() && has_room(&pod.metadata));
+    let marks = initial_hints(handlers, number, &pod)
+        .filter(|marks| !marks.is_empty() && has_annotation_capacity(&pod.metadata));
     let mut adds = marks.map(|marks| patch(&pod.metadata, &marks)).unwrap_or_default();
     if !adds.is_empty() && is_real {
-        handlers.metrics.stamped();
+        handlers.metrics.hints_added_on_create();
     }
     if let Some(entry) = responder(handlers, &pod) {
         adds.push(entry);
         if is_real {
-            handlers.metrics.given_responder();
+            handlers.metrics.responder_added();
         }
     }
     if adds.is_empty() {
-        return Answer::default();
+        return AdmissionResponse::default();
     }
-    Answer { patch: encode(adds), ..Answer::default() }
+    AdmissionResponse { patch: encode(adds), ..AdmissionResponse::default() }
 }
 
 /// Returns the index of the first busy rule that selects the pod.
-pub(super) fn governing(handlers: &Handlers, pod: &ObjectMeta) -> Option<usize> {
+pub(super) fn matching_rule(handlers: &Handlers, pod: &ObjectMeta) -> Option<usize> {
     let namespace = pod.namespace.as_ref()?;
     if handlers.settings.load().rules.excludes(namespace) {
         return None;
@@ -55,7 +56,7 @@ pub(super) fn governing(handlers: &Handlers, pod: &ObjectMeta) -> Option<usize> 
 /// Returns the operation that adds Belay to the pod's `spec.evictionResponders`.
 fn responder(handlers: &Handlers, pod: &DynamicObject) -> Option<AddOperation> {
     let is_mirror = pod.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(MIRROR_ANNOTATION));
-    if is_mirror || !handlers.is_responding() {
+    if is_mirror || !handlers.supports_responders() {
         return None;
     }
     // The patch would fail unless `spec` is an object.
@@ -64,7 +65,7 @@ fn responder(handlers: &Handlers, pod: &DynamicObject) -> Option<AddOperation> {
 }
 
 /// Parses the pod and sets its namespace from the request. Returns `None` if it has neither `name` nor `generateName`.
-fn read(request: &Request<'_>) -> Option<DynamicObject> {
+fn parse_pod(request: &Request<'_>) -> Option<DynamicObject> {
     let mut pod: DynamicObject = serde_json::from_str(request.object?.get()).ok()?;
     let meta = &mut pod.metadata;
     let is_named = meta.name.is_some() || meta.generate_name.is_some();
@@ -74,23 +75,23 @@ fn read(request: &Request<'_>) -> Option<DynamicObject> {
     is_named.then_some(pod)
 }
 
-fn stamp(handlers: &Handlers, number: usize, pod: &DynamicObject) -> Option<BTreeMap<Key, String>> {
+fn initial_hints(handlers: &Handlers, number: usize, pod: &DynamicObject) -> Option<BTreeMap<Key, String>> {
     let rule = handlers.index.rules().get(number)?;
     // A pod whose name is not generated yet has no linked pods, and its owner's state cannot refer to it by name.
     let now = handlers.clock.now().wall;
     let pod = project::busy::pod(pod, rule, now);
-    Some(handlers.index.owner_of_new(rule, &pod, |owner| {
+    Some(handlers.index.owner_of_new_pod(rule, &pod, |owner| {
         create::first_hints(rule, &StateInputs { pod: &pod, owner, linked: Vec::new() }, now)
     }))
 }
 
 /// The API server rejects a pod whose annotations exceed 256 KiB in total (`TotalAnnotationSizeLimitB` in
 /// `apimachinery/pkg/api/validation`). Belay's annotations need less than 4 KiB.
-const ROOM_FOR_ANNOTATIONS: usize = 252 << 10;
+const MAX_EXISTING_ANNOTATION_BYTES: usize = 252 << 10;
 
-pub(super) fn has_room(meta: &ObjectMeta) -> bool {
+pub(super) fn has_annotation_capacity(meta: &ObjectMeta) -> bool {
     let annotations = meta.annotations.iter().flatten();
-    annotations.map(|(key, value)| key.len() + value.len()).sum::<usize>() <= ROOM_FOR_ANNOTATIONS
+    annotations.map(|(key, value)| key.len() + value.len()).sum::<usize>() <= MAX_EXISTING_ANNOTATION_BYTES
 }
 
 /// Builds the patch that adds `marks`. It creates `labels` and `annotations` if they are missing or null.

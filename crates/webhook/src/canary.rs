@@ -9,11 +9,11 @@ use belay_decide::probe::{ANNOTATION, echo};
 use serde::Deserialize;
 
 use super::Handlers;
-use super::review::{Answer, Request};
+use super::review::{AdmissionResponse, Request};
 
 /// The fields of an Eviction that the handler reads.
 #[derive(Debug, Default, Deserialize)]
-struct Marked {
+struct ProbeEviction {
     #[serde(default)]
     metadata: Meta,
 }
@@ -25,9 +25,10 @@ struct Meta {
 }
 
 /// Echoes a probe's nonce in a warning, and allows any other request without a warning.
-pub fn answer(handlers: &Handlers, request: &Request<'_>) -> Answer {
-    let marked: Marked = request.object.and_then(|object| serde_json::from_str(object.get()).ok()).unwrap_or_default();
+pub fn answer(handlers: &Handlers, request: &Request<'_>) -> AdmissionResponse {
+    let marked: ProbeEviction =
+        request.object.and_then(|object| serde_json::from_str(object.get()).ok()).unwrap_or_default();
     let word = marked.metadata.annotations.get(ANNOTATION);
     let echo = word.and_then(|nonce| echo(nonce, &handlers.replica));
-    Answer { warnings: echo.into_iter().collect(), ..Answer::default() }
+    AdmissionResponse { warnings: echo.into_iter().collect(), ..AdmissionResponse::default() }
 }

@@ -1,22 +1,22 @@
 //! `POST /validate/eviction`: decides whether a pod can be evicted now.
 //!
-//! [`belay_decide::eviction`] defines the checks and their order. This module passes in the replica's cache and in-memory
+//! [`belay_decide::eviction_reviewed`] defines the checks and their order. This module passes in the replica's cache and in-memory
 //! state. It then updates that state and the metrics, and queues holds for the recorder.
 
 use std::time::Duration;
 
 use belay_decide::answer::{Answer as Decided, Held};
 use belay_decide::busy::eviction::{self as busy_eviction, Facts, Step};
-use belay_decide::drain::{Drain, Memory, Moment};
-use belay_decide::eviction::{self, ByRule};
+use belay_decide::drain::{Drain, LocalHoldState, Moment};
+use belay_decide::eviction::{self, BusyRuleResult};
 use belay_decide::evictors::pace::Pace;
 use belay_decide::hold;
 use belay_decide::view::hold::{HoldView, Phase};
 use tokio::time::Instant;
 
-use super::memory::Locked;
-use super::review::{Answer, Eviction, Refusal, Request};
-use super::{Handlers, unseen};
+use super::memory::PodMemoryGuard;
+use super::review::{AdmissionResponse, Denial, Eviction, Request};
+use super::{Handlers, stale_cache};
 use belay_cluster::live::busy_rule::BusyRuleCheck;
 use belay_cluster::live::pods::{LiveReader, READ_TIMEOUT};
 use belay_cluster::settings::Settings;
@@ -33,7 +33,7 @@ pub enum Entry {
 }
 
 /// Handles the review of an eviction.
-pub async fn answer(handlers: &Handlers, request: &Request<'_>, entry: Entry) -> Answer {
+pub async fn answer(handlers: &Handlers, request: &Request<'_>, entry: Entry) -> AdmissionResponse {
     let eviction: Eviction<'_> =
         request.object.and_then(|object| serde_json::from_str(object.get()).ok()).unwrap_or_default();
     let meta = eviction.metadata.as_ref();
@@ -53,17 +53,26 @@ pub async fn answer(handlers: &Handlers, request: &Request<'_>, entry: Entry) ->
         watch::synced_within(&handlers.health, READ_TIMEOUT).await;
     }
     let settings = handlers.settings.load_full();
-    let live = || handlers.live.as_ref().map(|live| live.after(started.elapsed()));
+    let live = || handlers.live.as_ref().map(|live| live.with_elapsed(started.elapsed()));
     let by_rule = check_busy_rule(handlers, entry, &settings, &asked, live().as_ref()).await;
     let verdict = eviction::decide(by_rule, || check_policy(handlers, entry, &settings, &asked));
-    if verdict.is_of_rule {
-        handlers.index.victim(namespace, name, &settings.default_policy, true, |facts| {
-            note_request(handlers, &settings, &asked, facts, &mut handlers.victims.lock(), handlers.clock.now());
+    if verdict.is_decided_by_rule {
+        handlers.index.with_eviction_facts(namespace, name, &settings.default_policy, true, |facts| {
+            extend_drain(handlers, &settings, &asked, facts, &mut handlers.victims.lock(), handlers.clock.now());
         });
     }
-    let unseen =
-        unseen::held(handlers, &settings, &asked, verdict.is_allowed_by_rule, &verdict.answer, live().as_ref()).await;
-    verdict.answer_to(&asked, unseen).map_or_else(Answer::default, |answer| reply(handlers, entry, &asked, answer))
+    let unseen = stale_cache::hold_if_stale(
+        handlers,
+        &settings,
+        &asked,
+        verdict.is_allowed_by_rule,
+        &verdict.answer,
+        live().as_ref(),
+    )
+    .await;
+    verdict
+        .answer_to(&asked, unseen)
+        .map_or_else(AdmissionResponse::default, |answer| reply(handlers, entry, &asked, answer))
 }
 
 /// Evaluates the busy rule that selects the pod, using this replica's in-memory state.
@@ -73,13 +82,13 @@ async fn check_busy_rule(
     settings: &Settings,
     asked: &hold::Request<'_>,
     live: Option<&LiveReader>,
-) -> ByRule {
+) -> BusyRuleResult {
     if !handlers.are_governed_pods_synced() {
-        return ByRule::NotSynced;
+        return BusyRuleResult::NotSynced;
     }
     let (index, health) = (&handlers.index, &handlers.rule_health);
     let query = BusyRuleCheck { index, health, live, rules: &settings.rules, now: handlers.clock.now().wall };
-    query.ask(asked, |facts| decide(handlers, entry, settings, asked, facts)).await
+    query.evaluate(asked, |facts| decide(handlers, entry, settings, asked, facts)).await
 }
 
 fn decide(
@@ -91,7 +100,7 @@ fn decide(
 ) -> Step {
     let now = handlers.clock.now();
     let mut memory = handlers.busy_victims.lock();
-    let uid = &facts.seen.pod.uid;
+    let uid = &facts.state_inputs.pod.uid;
     let step = busy_eviction::decide(asked, &settings.rules, facts, memory.get(uid).as_ref(), now);
     if let Step::Decided(decision) = &step {
         if let Some(new) = decision.memory.filter(|_| entry == Entry::First || decision.release().is_none()) {
@@ -116,33 +125,36 @@ fn check_policy(
     }
     let (namespace, name) = (asked.namespace, asked.name);
     let now = handlers.clock.now();
-    let decision = handlers.index.victim(namespace, name, &settings.default_policy, handlers.is_synced(), |facts| {
-        let mut memory = handlers.victims.lock();
-        let remembered = facts.victim.and_then(|victim| memory.get(&victim.uid));
-        let mut decision = hold::decide(asked, &settings.rules, facts, remembered.as_ref(), now);
-        let Some(victim) = facts.victim else { return decision };
-        match decision.record.take() {
-            Some(spec) => handlers.recorder.replace(namespace, facts.hold.map(HoldView::object), spec),
-            None => note_request(handlers, settings, asked, facts, &mut memory, now),
-        }
-        if let Some(new) = decision.memory {
-            let was_released = remembered.is_some_and(|memory| memory.released);
-            memory
-                .put(&victim.uid, Memory { released: new.released && (entry == Entry::First || was_released), ..new });
-        }
-        decision
-    });
+    let decision =
+        handlers.index.with_eviction_facts(namespace, name, &settings.default_policy, handlers.is_synced(), |facts| {
+            let mut memory = handlers.victims.lock();
+            let remembered = facts.victim.and_then(|victim| memory.get(&victim.uid));
+            let mut decision = hold::decide(asked, &settings.rules, facts, remembered.as_ref(), now);
+            let Some(victim) = facts.victim else { return decision };
+            match decision.record.take() {
+                Some(spec) => handlers.recorder.replace(namespace, facts.hold.map(HoldView::object), spec),
+                None => extend_drain(handlers, settings, asked, facts, &mut memory, now),
+            }
+            if let Some(new) = decision.memory {
+                let was_released = remembered.is_some_and(|memory| memory.released);
+                memory.put(
+                    &victim.uid,
+                    LocalHoldState { released: new.released && (entry == Entry::First || was_released), ..new },
+                );
+            }
+            decision
+        });
     Some(decision)
 }
 
 /// Records an eviction request against the drain of the pod's handover, if there is one. The drain stays active as long
 /// as requests arrive, even after the release and while a busy rule decides the response.
-fn note_request(
+fn extend_drain(
     handlers: &Handlers,
     settings: &Settings,
     asked: &hold::Request<'_>,
     facts: &hold::Facts<'_>,
-    memory: &mut Locked<'_, Memory>,
+    memory: &mut PodMemoryGuard<'_, LocalHoldState>,
     now: Moment,
 ) {
     let (Some(victim), Some(workload)) = (facts.victim, facts.workload) else { return };
@@ -150,38 +162,38 @@ fn note_request(
         return;
     }
     let (remembered, abandon_after) = (memory.get(&victim.uid), settings.rules.abandon_after);
-    let drain = Drain::of(&victim.uid, remembered.as_ref(), facts.hold, workload.deployment, abandon_after, now);
+    let drain = Drain::current(&victim.uid, remembered.as_ref(), facts.hold, workload.deployment, abandon_after, now);
     if let Some(known) = drain.memory {
-        memory.put(&victim.uid, Memory { last: now.uptime, ..known });
+        memory.put(&victim.uid, LocalHoldState { last: now.uptime, ..known });
     }
     if let Some(hold) = drain.hold.filter(|hold| hold.status.phase != Phase::Completed) {
         handlers.recorder.record_retry(hold, now);
     }
 }
 
-fn reply(handlers: &Handlers, entry: Entry, asked: &hold::Request<'_>, answer: Decided) -> Answer {
+fn reply(handlers: &Handlers, entry: Entry, asked: &hold::Request<'_>, answer: Decided) -> AdmissionResponse {
     let (namespace, name) = (asked.namespace, asked.name);
     match answer {
-        Decided::Allow(_) if entry == Entry::Standby => Answer::default(),
-        Decided::Hold(held) if entry == Entry::Standby => refusal(held, Pace::after(None, Duration::ZERO), asked),
+        Decided::Allow(_) if entry == Entry::Standby => AdmissionResponse::default(),
+        Decided::Hold(held) if entry == Entry::Standby => deny(held, Pace::after(None, Duration::ZERO), asked),
         Decided::Allow(allowed) => {
-            handlers.metrics.eviction("Allow", allowed.reason());
+            handlers.metrics.eviction_reviewed("Allow", allowed.reason());
             tracing::debug!(%namespace, pod = %name, reason = allowed.reason(), "eviction allowed");
-            Answer { warnings: allowed.warning().into_iter().collect(), ..Answer::default() }
+            AdmissionResponse { warnings: allowed.warning().into_iter().collect(), ..AdmissionResponse::default() }
         }
         Decided::Hold(held) => {
-            handlers.metrics.eviction("Hold", held.reason);
+            handlers.metrics.eviction_reviewed("Hold", held.reason);
             tracing::debug!(%namespace, pod = %name, reason = held.reason, "eviction held");
             let (key, mut paces) = ([namespace, name, asked.evictor].join("/"), handlers.paces.lock());
             let pace = Pace::after(paces.get(&key), handlers.clock.now().uptime);
             paces.put(&key, pace);
-            refusal(held, pace, asked)
+            deny(held, pace, asked)
         }
     }
 }
 
-fn refusal(held: Held, pace: Pace, asked: &hold::Request<'_>) -> Answer {
+fn deny(held: Held, pace: Pace, asked: &hold::Request<'_>) -> AdmissionResponse {
     let retry_after_seconds = held.retry_after_seconds.or_else(|| pace.retry_after_seconds(asked.evictor));
-    let refusal = Refusal { message: held.message, cause: held.reason, awaited: held.awaited, retry_after_seconds };
-    Answer { refusal: Some(refusal), ..Answer::default() }
+    let refusal = Denial { message: held.message, cause: held.reason, awaited: held.awaited, retry_after_seconds };
+    AdmissionResponse { denial: Some(refusal), ..AdmissionResponse::default() }
 }

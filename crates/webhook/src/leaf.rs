@@ -11,7 +11,7 @@ use rustls::sign::CertifiedKey;
 use tokio_util::sync::CancellationToken;
 use webhook_certs::cert::Validity;
 use webhook_certs::replica::{NotReady, Tick};
-use webhook_certs::{CertResolver, LeafRequest, LiveCaBundle, Mounted, Replica, given};
+use webhook_certs::{CertResolver, LeafRequest, LiveCaBundle, MountedReplica, Replica, external};
 
 use belay_cluster::cache::trust::Trust;
 use belay_cluster::clock::Clock;
@@ -39,13 +39,13 @@ pub struct ServingLeaf {
 }
 
 struct State {
-    keeper: Keeper,
-    trouble: Option<Trouble>,
+    provider: Provider,
+    last_error: Option<RefreshError>,
 }
 
 /// A problem with the CA Secret or the mounted files.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Trouble {
+struct RefreshError {
     effect: Effect,
     error: String,
 }
@@ -54,17 +54,17 @@ struct Trouble {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Effect {
     /// There is no certificate to serve yet.
-    NoneYet,
+    NoCertificate,
     /// The current certificate is still served, but cannot be renewed.
-    NoNew,
+    NotRenewed,
     /// The CA Secret is invalid. Certificates are signed with the last valid CA.
-    LastAuthority,
+    LastValidCa,
 }
 
 /// The state machine that selects the certificate to serve.
-enum Keeper {
+enum Provider {
     Own(Box<Replica>),
-    Files(PathBuf, Mounted),
+    Files(PathBuf, MountedReplica),
 }
 
 /// The result of one refresh.
@@ -73,7 +73,7 @@ struct Refresh {
     switched: Option<(Arc<CertifiedKey>, Validity)>,
     /// The validity period of the CA.
     authority: Option<Validity>,
-    trouble: Option<Trouble>,
+    trouble: Option<RefreshError>,
 }
 
 impl Refresh {
@@ -84,16 +84,16 @@ impl Refresh {
     ) -> Self {
         let (switched, error) = match tick {
             Ok(Tick::Switched(certificate)) => (Some(served(certificate)), None),
-            Ok(Tick::Unchanged | Tick::Held { .. }) => (None, None),
+            Ok(Tick::Unchanged | Tick::Waiting { .. }) => (None, None),
             Err(error) => (None, Some(error.to_string())),
         };
-        Self { switched, authority, trouble: error.map(|error| Trouble { effect: Effect::NoNew, error }) }
+        Self { switched, authority, trouble: error.map(|error| RefreshError { effect: Effect::NotRenewed, error }) }
     }
 }
 
 impl ServingLeaf {
     /// Spawns a task that keeps a current certificate in `resolver` until `stop` is canceled.
-    pub fn keep(
+    pub fn spawn(
         trust: Trust,
         source: Source,
         resolver: Arc<CertResolver>,
@@ -108,21 +108,21 @@ impl ServingLeaf {
 
     fn new(trust: Trust, source: Source, metrics: Arc<Metrics>) -> Self {
         let keeper = match source {
-            Source::Own(request) => Keeper::Own(Box::new(Replica::new(request))),
-            Source::Files(folder, names) => Keeper::Files(folder, Mounted::new(names)),
+            Source::Own(request) => Provider::Own(Box::new(Replica::new(request))),
+            Source::Files(folder, names) => Provider::Files(folder, MountedReplica::new(names)),
         };
-        Self { state: Arc::new(Mutex::new(State { keeper, trouble: None })), trust, metrics }
+        Self { state: Arc::new(Mutex::new(State { provider: keeper, last_error: None })), trust, metrics }
     }
 
     /// Checks that the API server will trust the served certificate.
     pub fn ready(&self) -> Result<(), String> {
         self.trust.ready()?;
-        self.state.lock().ready(&self.trust.live(), Clock::wall())
+        self.state.lock().ready(&self.trust.live_bundles(), Clock::wall())
     }
 
     async fn run(self, resolver: Arc<CertResolver>, stop: CancellationToken) {
         let mut changes = self.trust.changes();
-        let pause = self.state.lock().keeper.pause();
+        let pause = self.state.lock().provider.poll_interval();
         loop {
             self.tick(&resolver, Clock::wall());
             tokio::select! {
@@ -136,32 +136,32 @@ impl ServingLeaf {
     /// Refreshes the certificate. A repeated error is logged only once.
     fn tick(&self, resolver: &CertResolver, now: Timestamp) {
         let mut state = self.state.lock();
-        let refresh = state.keeper.refresh(&self.trust, now);
+        let refresh = state.provider.refresh(&self.trust, now);
         if let Some((certified, validity)) = refresh.switched {
             resolver.set_certified(certified);
             self.metrics.certificate_validity(Role::Leaf, Some(validity));
             tracing::info!(not_after = %validity.not_after, "serving certificate switched");
         }
         self.metrics.certificate_validity(Role::Authority, refresh.authority);
-        if let Some(trouble) = refresh.trouble.as_ref().filter(|&found| state.trouble.as_ref() != Some(found)) {
+        if let Some(trouble) = refresh.trouble.as_ref().filter(|&found| state.last_error.as_ref() != Some(found)) {
             trouble.log();
-            if matches!(state.keeper, Keeper::Files(..)) {
+            if matches!(state.provider, Provider::Files(..)) {
                 self.metrics.certificate_files_refused();
             }
         }
-        state.trouble = refresh.trouble;
+        state.last_error = refresh.trouble;
     }
 }
 
-impl Trouble {
+impl RefreshError {
     fn log(&self) {
         let error = &self.error;
         match self.effect {
-            Effect::NoneYet => tracing::error!(%error, "no serving certificate yet"),
-            Effect::NoNew => {
+            Effect::NoCertificate => tracing::error!(%error, "no serving certificate yet"),
+            Effect::NotRenewed => {
                 tracing::error!(%error, "failed to renew the serving certificate; still serving the current one");
             }
-            Effect::LastAuthority => {
+            Effect::LastValidCa => {
                 tracing::error!(%error, "the CA Secret is invalid; signing certificates with the last valid CA");
             }
         }
@@ -170,11 +170,11 @@ impl Trouble {
 
 impl State {
     fn ready(&self, live: &[LiveCaBundle], now: Timestamp) -> Result<(), String> {
-        let readiness = match &self.keeper {
-            Keeper::Own(replica) => replica.ready(live, now),
-            Keeper::Files(_, mounted) => mounted.ready(live, now),
+        let readiness = match &self.provider {
+            Provider::Own(replica) => replica.ready(live, now),
+            Provider::Files(_, mounted) => mounted.ready(live, now),
         };
-        readiness.map_err(|reason| match (&reason, &self.trouble) {
+        readiness.map_err(|reason| match (&reason, &self.last_error) {
             (NotReady::NoLeaf | NotReady::NoPair, Some(trouble)) => {
                 format!("no serving certificate yet: {}", trouble.error)
             }
@@ -183,15 +183,15 @@ impl State {
     }
 }
 
-impl Keeper {
-    fn pause(&self) -> Duration {
+impl Provider {
+    fn poll_interval(&self) -> Duration {
         match self {
             Self::Own(_) => TICK,
             Self::Files(..) => mounted::POLL,
         }
     }
 
-    fn serves(&self) -> bool {
+    fn has_certificate(&self) -> bool {
         match self {
             Self::Own(replica) => replica.served().is_some(),
             Self::Files(_, mounted) => mounted.served().is_some(),
@@ -203,25 +203,26 @@ impl Keeper {
             Self::Own(replica) => {
                 let (secret, damage) = match trust.secret().transpose() {
                     Ok(secret) => (secret, None),
-                    Err(error) => (None, Some(Trouble { effect: Effect::LastAuthority, error })),
+                    Err(error) => (None, Some(RefreshError { effect: Effect::LastValidCa, error })),
                 };
                 let authority = secret.as_ref().map(|secret| secret.active().certificate().validity);
-                let tick = replica.tick(secret.as_ref(), &trust.live(), now);
+                let tick = replica.tick(secret.as_ref(), &trust.live_bundles(), now);
                 let refresh = Refresh::new(tick, |leaf| (leaf.certified(), leaf.validity()), authority);
                 Refresh { trouble: refresh.trouble.or(damage), ..refresh }
             }
             Self::Files(folder, mounted) => {
-                let files = mounted::files(folder).map_err(|error| error.to_string());
+                let files = mounted::read_files(folder).map_err(|error| error.to_string());
                 let authorities =
-                    files.as_ref().ok().and_then(|files| given::authorities(&files.authorities, now).ok());
-                let authority = authorities.as_deref().and_then(given::longest);
-                let tick =
-                    files.and_then(|files| mounted.tick(&files, &trust.live(), now).map_err(|error| error.to_string()));
+                    files.as_ref().ok().and_then(|files| external::parse_cas(&files.authorities, now).ok());
+                let authority = authorities.as_deref().and_then(external::longest_validity);
+                let tick = files.and_then(|files| {
+                    mounted.tick(&files, &trust.live_bundles(), now).map_err(|error| error.to_string())
+                });
                 Refresh::new(tick, |pair| (pair.certified(), pair.validity()), authority)
             }
         };
-        if let Some(trouble) = refresh.trouble.as_mut().filter(|_| !self.serves()) {
-            trouble.effect = Effect::NoneYet;
+        if let Some(trouble) = refresh.trouble.as_mut().filter(|_| !self.has_certificate()) {
+            trouble.effect = Effect::NoCertificate;
         }
         refresh
     }

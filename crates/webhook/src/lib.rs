@@ -14,9 +14,9 @@ pub mod pods;
 pub mod recorder;
 pub mod review;
 mod skim;
+mod stale_cache;
 #[cfg(test)]
 mod tests;
-mod unseen;
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -39,7 +39,7 @@ use prometheus_client::metrics::histogram::Histogram;
 use tokio::runtime::{Builder, Runtime};
 use webhook_server::{LogThrottle, Options, Unserved, UnservedReason};
 
-use belay_api::config::Selects;
+use belay_api::config::RuleSelector;
 use belay_cluster::cache::index::Index;
 use belay_cluster::clock::Clock;
 use belay_cluster::live::pods::LiveReader;
@@ -48,10 +48,10 @@ use belay_cluster::settings::Settings;
 use belay_cluster::tasks::without_blocking;
 use belay_cluster::watch::discovery::Resources;
 use belay_cluster::watch::{Health, RuleHealth};
-use bindings::BindTime;
-use memory::Victims;
+use bindings::BindingState;
+use memory::PodMemory;
 use recorder::Recorder;
-use review::{Answer, Request, Review};
+use review::{AdmissionResponse, Request, Review};
 
 /// The path for creations of pods that busy rules select.
 pub const BUSY_PATH: &str = "/mutate/busy";
@@ -70,7 +70,7 @@ const STANDBY_DELAY: Duration = Duration::from_millis(100);
 const LARGE_BODY: usize = 32 << 10;
 
 /// Maximum number of concurrent slow requests before other requests wait. Each thread has its own stack and heap.
-const MOST_THREADS: usize = 16;
+const MAX_BLOCKING_THREADS: usize = 16;
 
 /// The state shared by all endpoints.
 pub struct Handlers {
@@ -83,17 +83,17 @@ pub struct Handlers {
     /// The current configuration.
     pub settings: Arc<ArcSwap<Settings>>,
     /// In-memory state of pods held for a handover.
-    pub victims: Victims<belay_decide::drain::Memory>,
+    pub victims: PodMemory<belay_decide::drain::LocalHoldState>,
     /// In-memory state of pods held by a busy rule.
-    pub busy_victims: Victims<belay_decide::busy::eviction::Memory>,
+    pub busy_victims: PodMemory<belay_decide::busy::eviction::Memory>,
     /// In-memory state of pods held because the cache was stale.
-    pub unseen: Victims<memory::Unseen>,
+    pub stale_pods: PodMemory<memory::StaleSince>,
     /// The retry rate of each eviction client for each held pod.
-    pub paces: Victims<belay_decide::evictors::pace::Pace>,
+    pub paces: PodMemory<belay_decide::evictors::pace::Pace>,
     /// The selectors of each busy rule.
-    pub selects: Arc<Vec<Selects>>,
+    pub selects: Arc<Vec<RuleSelector>>,
     /// State for setting deletion costs at bind time. `None` if deletion costs are disabled.
-    pub bind_time: Option<BindTime>,
+    pub bindings: Option<BindingState>,
     /// Reads objects directly from the API server. `None` if there is no API server.
     pub live: Option<LiveReader>,
     /// The kinds that the API server serves.
@@ -114,12 +114,12 @@ impl Handlers {
             health: Vec::new(),
             rule_health: RuleHealth::default(),
             settings,
-            victims: Victims::default(),
-            busy_victims: Victims::default(),
-            unseen: Victims::default(),
-            paces: Victims::default(),
+            victims: PodMemory::default(),
+            busy_victims: PodMemory::default(),
+            stale_pods: PodMemory::default(),
+            paces: PodMemory::default(),
             selects: Arc::default(),
-            bind_time: None,
+            bindings: None,
             live: None,
             resources: Resources::default(),
             recorder,
@@ -135,7 +135,7 @@ impl Handlers {
     }
 
     /// Returns whether the API server serves the lifecycle API, so that a new pod can list eviction responders.
-    pub fn is_responding(&self) -> bool {
+    pub fn supports_responders(&self) -> bool {
         static EVICTION: LazyLock<GroupKind> = LazyLock::new(lifecycle::eviction);
         self.resources.has(&EVICTION)
     }
@@ -170,13 +170,13 @@ impl Endpoint {
         }
     }
 
-    async fn answer(self, handlers: &Handlers, request: &Request<'_>) -> Answer {
+    async fn answer(self, handlers: &Handlers, request: &Request<'_>) -> AdmissionResponse {
         match self {
             Self::Eviction => eviction::answer(handlers, request, eviction::Entry::First).await,
             Self::Standby => eviction::answer(handlers, request, eviction::Entry::Standby).await,
             Self::Canary => canary::answer(handlers, request),
             // `respond` handles every pod that it can parse with the review. Any other object is allowed unchanged.
-            Self::Pods => Answer::default(),
+            Self::Pods => AdmissionResponse::default(),
             Self::Busy => busy::answer(handlers, request),
             Self::Bindings => bindings::answer(handlers, request).await,
         }
@@ -231,11 +231,11 @@ impl<S: Sync> FromRequestParts<S> for IsJson {
 async fn respond(Route { handlers, endpoint, seconds }: &Route, is_json: bool, body: &[u8]) -> Response {
     let started = Instant::now();
     if !is_json {
-        return refuse("the content type must be application/json");
+        return bad_request("the content type must be application/json");
     }
     let took = || seconds.observe(started.elapsed().as_secs_f64());
     if let Endpoint::Pods = endpoint
-        && let Some(Review { api_version, request: Some(request) }) = Review::parse_whole(body)
+        && let Some(Review { api_version, request: Some(request) }) = Review::parse_with_object(body)
     {
         let answer = pods::answer(handlers, &request);
         took();
@@ -243,13 +243,13 @@ async fn respond(Route { handlers, endpoint, seconds }: &Route, is_json: bool, b
     }
     let review = match Review::parse(body) {
         Ok(review) => review,
-        Err(error) => return refuse(&format!("the body is not an AdmissionReview: {error}")),
+        Err(error) => return bad_request(&format!("the body is not an AdmissionReview: {error}")),
     };
-    let Some(request) = &review.request else { return refuse("the AdmissionReview has no request") };
+    let Some(request) = &review.request else { return bad_request("the AdmissionReview has no request") };
     // Without the box, every request would allocate and copy a future as large as the largest of any endpoint.
     let answer = Box::pin(endpoint.answer(handlers, request)).await;
     took();
-    if matches!(endpoint, Endpoint::Standby) && answer.refusal.is_some() {
+    if matches!(endpoint, Endpoint::Standby) && answer.denial.is_some() {
         tokio::time::sleep(STANDBY_DELAY).await;
     }
     reply(&answer, review.api_version.as_deref(), &request.uid)
@@ -257,25 +257,29 @@ async fn respond(Route { handlers, endpoint, seconds }: &Route, is_json: bool, b
 
 /// Allows a review with a warning if its handler did not finish, because of overload, a timeout or a panic. An error
 /// response would abort most drains and block pod creation.
-pub fn unserved(unserved: Unserved<'_>) -> Response {
+pub fn fail_open(unserved: Unserved<'_>) -> Response {
     if !is_json(unserved.content_type) {
-        return refuse("the content type must be application/json");
+        return bad_request("the content type must be application/json");
     }
     let review = match Review::parse(unserved.body) {
         Ok(review) => review,
-        Err(error) => return refuse(&format!("the body is not an AdmissionReview: {error}")),
+        Err(error) => return bad_request(&format!("the body is not an AdmissionReview: {error}")),
     };
-    let Some(request) = &review.request else { return refuse("the AdmissionReview has no request") };
+    let Some(request) = &review.request else { return bad_request("the AdmissionReview has no request") };
     let why = match unserved.reason {
         UnservedReason::Overloaded => "the webhook is overloaded",
         UnservedReason::Panicked => "internal error (see the webhook's logs)",
         UnservedReason::TimedOut => "the webhook timed out",
     };
     let api_version = review.api_version.as_deref();
-    reply(&Answer::allow_with(format!("belay: {why}; request allowed without checks")), api_version, &request.uid)
+    reply(
+        &AdmissionResponse::allow_with_warning(format!("belay: {why}; request allowed without checks")),
+        api_version,
+        &request.uid,
+    )
 }
 
-fn reply(answer: &Answer, api_version: Option<&str>, uid: &str) -> Response {
+fn reply(answer: &AdmissionResponse, api_version: Option<&str>, uid: &str) -> Response {
     let bytes = answer.encode(api_version, uid);
     let mut response = Response::new(bytes.into());
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
@@ -288,14 +292,14 @@ fn is_json(content_type: Option<&HeaderValue>) -> bool {
 }
 
 /// Maximum length of an error in responses and logs, in characters. The error may quote the request.
-const MAX_PROBLEM: usize = 200;
+const MAX_ERROR_CHARS: usize = 200;
 
 /// Throttles the log of rejected requests across all clients and endpoints.
-static REFUSED: LogThrottle = LogThrottle::new();
+static BAD_REQUEST_LOG: LogThrottle = LogThrottle::new();
 
-fn refuse(problem: &str) -> Response {
-    let problem: String = problem.chars().take(MAX_PROBLEM).collect();
-    if REFUSED.is_due() {
+fn bad_request(problem: &str) -> Response {
+    let problem: String = problem.chars().take(MAX_ERROR_CHARS).collect();
+    if BAD_REQUEST_LOG.is_due() {
         tracing::warn!(%problem, "rejected a request that is not a valid AdmissionReview");
     }
     (StatusCode::BAD_REQUEST, format!("belay: {problem}\n")).into_response()
@@ -314,7 +318,7 @@ pub fn server_options() -> Options {
 pub fn runtime() -> std::io::Result<Runtime> {
     Builder::new_multi_thread()
         .worker_threads(1)
-        .max_blocking_threads(MOST_THREADS)
+        .max_blocking_threads(MAX_BLOCKING_THREADS)
         .thread_name("requests")
         .enable_all()
         .build()

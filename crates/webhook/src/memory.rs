@@ -20,7 +20,7 @@ pub trait Aged: Copy {
     fn first(&self) -> Duration;
 }
 
-impl Aged for drain::Memory {
+impl Aged for drain::LocalHoldState {
     fn first(&self) -> Duration {
         self.first.uptime
     }
@@ -28,7 +28,7 @@ impl Aged for drain::Memory {
 
 impl Aged for busy::eviction::Memory {
     fn first(&self) -> Duration {
-        self.first.uptime
+        self.first_request.uptime
     }
 }
 
@@ -40,9 +40,9 @@ impl Aged for Pace {
 
 /// The time of the first eviction request for a pod whose cached state was stale.
 #[derive(Clone, Copy, Debug)]
-pub struct Unseen(pub drain::Moment);
+pub struct StaleSince(pub drain::Moment);
 
-impl Aged for Unseen {
+impl Aged for StaleSince {
     fn first(&self) -> Duration {
         self.0.uptime
     }
@@ -50,11 +50,11 @@ impl Aged for Unseen {
 
 /// A bounded map of per-pod state, keyed by UID.
 #[derive(Debug)]
-pub struct Victims<M> {
+pub struct PodMemory<M> {
     by_uid: Mutex<HashMap<Box<str>, M>>,
 }
 
-impl<M> Default for Victims<M> {
+impl<M> Default for PodMemory<M> {
     fn default() -> Self {
         Self { by_uid: Mutex::default() }
     }
@@ -62,17 +62,17 @@ impl<M> Default for Victims<M> {
 
 /// A lock on the map. It is held for a whole decision, so that concurrent requests for one pod agree on the time of the
 /// first request.
-pub struct Locked<'a, M> {
+pub struct PodMemoryGuard<'a, M> {
     by_uid: MutexGuard<'a, HashMap<Box<str>, M>>,
 }
 
-impl<M> Victims<M> {
-    pub fn lock(&self) -> Locked<'_, M> {
-        Locked { by_uid: self.by_uid.lock() }
+impl<M> PodMemory<M> {
+    pub fn lock(&self) -> PodMemoryGuard<'_, M> {
+        PodMemoryGuard { by_uid: self.by_uid.lock() }
     }
 }
 
-impl<M: Aged> Locked<'_, M> {
+impl<M: Aged> PodMemoryGuard<'_, M> {
     pub fn get(&self, uid: &str) -> Option<M> {
         self.by_uid.get(uid).copied()
     }

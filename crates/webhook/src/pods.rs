@@ -8,16 +8,16 @@
 use std::borrow::Cow;
 
 use belay_decide::lifecycle;
-use belay_decide::steer::{self, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
+use belay_decide::node_affinity::{self, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
 use json_patch::jsonptr::PointerBuf;
 use json_patch::{AddOperation, PatchOperation};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::Handlers;
-use super::review::{Answer, Request, USUAL_BYTES, append};
+use super::review::{AdmissionResponse, INITIAL_CAPACITY, Request, append};
 use super::skim::{Json, Skim, skim_fields};
-use belay_cluster::cache::index::workload_named_in;
+use belay_cluster::cache::index::derive_workload_name;
 use belay_cluster::project::busy::MIRROR_ANNOTATION;
 use belay_cluster::settings::Settings;
 
@@ -101,23 +101,23 @@ skim_fields! {
 }
 
 /// Handles the review of a pod creation.
-pub fn answer(handlers: &Handlers, request: &Request<'_, Pod<'_>>) -> Answer {
+pub fn answer(handlers: &Handlers, request: &Request<'_, Pod<'_>>) -> AdmissionResponse {
     let settings = handlers.settings.load();
     if !settings.hold_enabled || !handlers.is_synced() {
-        return Answer::default();
+        return AdmissionResponse::default();
     }
-    let Some(pod) = &request.object else { return Answer::default() };
+    let Some(pod) = &request.object else { return AdmissionResponse::default() };
     let responder = responder(handlers, &settings, request, pod).map(PatchOperation::Add);
     if responder.is_some() && request.dry_run != Some(true) {
-        handlers.metrics.given_responder();
+        handlers.metrics.responder_added();
     }
     let nodes = nodes_to_avoid(handlers, request, pod).unwrap_or_default();
     let affinity = affinity_against(&nodes, pod);
     if affinity.is_some() {
-        handlers.metrics.steered();
+        handlers.metrics.affinity_added();
     }
     let patch = (affinity.is_some() || responder.is_some()).then(|| {
-        let mut json = Vec::with_capacity(USUAL_BYTES);
+        let mut json = Vec::with_capacity(INITIAL_CAPACITY);
         json.push(b'[');
         if let Some(affinity) = affinity {
             affinity.write(&mut json);
@@ -128,7 +128,7 @@ pub fn answer(handlers: &Handlers, request: &Request<'_, Pod<'_>>) -> Answer {
         json.push(b']');
         json
     });
-    Answer { patch, ..Answer::default() }
+    AdmissionResponse { patch, ..AdmissionResponse::default() }
 }
 
 impl Pod<'_> {
@@ -138,7 +138,7 @@ impl Pod<'_> {
 
     /// Returns the qualified name of the pod's workload.
     fn workload(&self) -> Option<Cow<'_, str>> {
-        workload_named_in(self.metadata.replica_set.as_ref()?.0.as_deref()?, |key| {
+        derive_workload_name(self.metadata.replica_set.as_ref()?.0.as_deref()?, |key| {
             self.metadata.labels.as_ref()?.get(key)
         })
     }
@@ -149,13 +149,13 @@ fn nodes_to_avoid(handlers: &Handlers, request: &Request<'_, Pod<'_>>, pod: &Pod
     if pod.is_mirror() || pod.spec.as_ref()?.node_name.is_some() {
         return None;
     }
-    handlers.index.new_pod(request.namespace.as_deref()?, &pod.workload()?, steer::avoid)
+    handlers.index.with_new_pod_holds(request.namespace.as_deref()?, &pod.workload()?, node_affinity::nodes_to_avoid)
 }
 
 /// Returns the node affinity that keeps the pod off `nodes`, or `None` if its existing affinity cannot be parsed.
-fn affinity_against<'a>(nodes: &'a [String], pod: &Pod<'_>) -> Option<steer::Adds<'a>> {
+fn affinity_against<'a>(nodes: &'a [String], pod: &Pod<'_>) -> Option<node_affinity::AffinityPatch<'a>> {
     let affinity = pod.spec.as_ref()?.affinity.filter(|_| !nodes.is_empty()).map(|raw| serde_json::from_str(raw.get()));
-    steer::patch(nodes, affinity.transpose().ok()?.as_ref())
+    node_affinity::patch(nodes, affinity.transpose().ok()?.as_ref())
 }
 
 /// Returns the operation that adds Belay to a protected pod's `spec.evictionResponders`.
@@ -165,7 +165,7 @@ fn responder(
     request: &Request<'_, Pod<'_>>,
     pod: &Pod<'_>,
 ) -> Option<AddOperation> {
-    if !handlers.is_responding() || pod.is_mirror() {
+    if !handlers.supports_responders() || pod.is_mirror() {
         return None;
     }
     let namespace = request.namespace.as_deref().filter(|namespace| !settings.rules.excludes(namespace))?;

@@ -24,8 +24,8 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use super::memory::{Aged, Victims};
-use belay_cluster::apply::{ApplyError, holds, within};
+use super::memory::{Aged, PodMemory};
+use belay_cluster::apply::{ApplyError, holds, with_custom_timeout};
 use belay_cluster::cache::index::{Index, PodKey};
 use belay_cluster::clock::Clock;
 use belay_cluster::metrics::Metrics;
@@ -34,7 +34,7 @@ use belay_cluster::tasks::Tasks;
 
 /// Maximum number of queued writes. At 20 writes per second this is 50 s of work, which is longer than an eviction
 /// client's retry interval. Further entries would be stale.
-const QUEUE: usize = 1024;
+const QUEUE_CAPACITY: usize = 1024;
 
 /// Delays before the second, third and fourth attempt. They fit in the 30 seconds that an unrecorded hold lasts.
 const RETRIES: [Duration; 3] = [Duration::from_millis(250), Duration::from_secs(1), Duration::from_secs(4)];
@@ -44,10 +44,10 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Minimum interval between updates of `status.lastRequestedAt`. Eviction clients retry every few seconds, but readers
 /// of the field need only minute precision.
-pub const NOTE_EVERY: SignedDuration = SignedDuration::from_mins(1);
+pub const STATUS_UPDATE_INTERVAL: SignedDuration = SignedDuration::from_mins(1);
 
-/// How often to flush pending request times. It is short compared with [`NOTE_EVERY`].
-const CATCH_UP_EVERY: Duration = Duration::from_secs(5);
+/// How often to flush pending request times. It is short compared with [`STATUS_UPDATE_INTERVAL`].
+const FLUSH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Number of concurrent writers. A drain evicts all pods of a node concurrently, and a write mostly waits for I/O.
 const WRITERS: usize = 8;
@@ -56,10 +56,10 @@ const WRITERS: usize = 8;
 #[derive(Clone, Debug)]
 pub struct Recorder {
     queue: mpsc::Sender<Entry>,
-    waiting: Arc<Mutex<HashSet<Key>>>,
-    noted: Arc<Victims<Noted>>,
+    queued: Arc<Mutex<HashSet<Key>>>,
+    last_updates: Arc<PodMemory<LastUpdate>>,
     /// The latest request time of each pod, until its hold's status shows it.
-    unnoted: Arc<Mutex<HashMap<PodKey, Timestamp>>>,
+    pending_requests: Arc<Mutex<HashMap<PodKey, Timestamp>>>,
     metrics: Arc<Metrics>,
 }
 
@@ -67,15 +67,15 @@ pub struct Recorder {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Entry {
     pub(super) namespace: String,
-    pub(super) what: What,
+    pub(super) operation: Operation,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum What {
+pub(super) enum Operation {
     /// Creates a hold. First deletes the hold of an earlier drain that has the same name, if one is given.
-    Hold(Box<HoldSpec>, Option<ObjectRef>),
+    CreateHold(Box<HoldSpec>, Option<ObjectRef>),
     /// Sets the hold's `status.lastRequestedAt`.
-    Asked { name: String, uid: String, at: Timestamp },
+    SetLastRequestedAt { name: String, uid: String, at: Timestamp },
 }
 
 /// The deduplication key: the pod's UID and the hold reason, or the hold's UID.
@@ -83,18 +83,18 @@ type Key = (String, Option<HoldReason>);
 
 impl Entry {
     fn key(&self) -> Key {
-        match &self.what {
-            What::Hold(spec, _) => (spec.victim_uid.clone(), Some(spec.reason)),
-            What::Asked { uid, .. } => (uid.clone(), None),
+        match &self.operation {
+            Operation::CreateHold(spec, _) => (spec.victim_uid.clone(), Some(spec.reason)),
+            Operation::SetLastRequestedAt { uid, .. } => (uid.clone(), None),
         }
     }
 }
 
 /// The process uptime at which this replica last queued a status update for a hold.
 #[derive(Clone, Copy, Debug)]
-struct Noted(Duration);
+struct LastUpdate(Duration);
 
-impl Aged for Noted {
+impl Aged for LastUpdate {
     fn first(&self) -> Duration {
         self.0
     }
@@ -114,7 +114,7 @@ impl Recorder {
             client: client.clone(),
             entries: Arc::new(tokio::sync::Mutex::new(entries)),
             rate: Arc::new(TokenBucket::new(writes_per_second)),
-            waiting: Arc::clone(&recorder.waiting),
+            queued: Arc::clone(&recorder.queued),
             metrics: Arc::clone(&recorder.metrics),
             stop: stop.clone(),
         };
@@ -126,8 +126,17 @@ impl Recorder {
 
     /// Creates the queue without writers.
     pub(super) fn queue(metrics: Arc<Metrics>) -> (Self, mpsc::Receiver<Entry>) {
-        let (queue, entries) = mpsc::channel(QUEUE);
-        (Self { queue, waiting: Arc::default(), noted: Arc::default(), unnoted: Arc::default(), metrics }, entries)
+        let (queue, entries) = mpsc::channel(QUEUE_CAPACITY);
+        (
+            Self {
+                queue,
+                queued: Arc::default(),
+                last_updates: Arc::default(),
+                pending_requests: Arc::default(),
+                metrics,
+            },
+            entries,
+        )
     }
 
     /// Queues the creation of a hold, unless it is already queued. Does not block.
@@ -137,65 +146,74 @@ impl Recorder {
 
     /// Queues the creation of a hold that replaces the hold of an earlier drain, if there is one.
     pub fn replace(&self, namespace: &str, earlier: Option<ObjectRef>, spec: HoldSpec) {
-        self.put(Entry { namespace: namespace.to_owned(), what: What::Hold(Box::new(spec), earlier) });
+        self.enqueue(Entry {
+            namespace: namespace.to_owned(),
+            operation: Operation::CreateHold(Box::new(spec), earlier),
+        });
     }
 
     /// Queues an update of the hold's `status.lastRequestedAt`. Does not block. Updates are limited to one per
-    /// [`NOTE_EVERY`] across all replicas, provided that this replica's cache shows the others' writes.
+    /// [`STATUS_UPDATE_INTERVAL`] across all replicas, provided that this replica's cache shows the others' writes.
     pub fn record_retry(&self, hold: &HoldView, now: Moment) {
-        self.unnoted.lock().insert(PodKey::new(&hold.namespace, &hold.spec.victim_name), now.wall);
-        self.note(hold, now.wall, now);
+        self.pending_requests.lock().insert(PodKey::new(&hold.namespace, &hold.spec.victim_name), now.wall);
+        self.update_if_due(hold, now.wall, now);
     }
 
     /// Periodically writes request times that no later request has flushed, until `stop` is canceled.
     pub async fn flush_periodically(self, index: Index, clock: Clock, stop: CancellationToken) {
-        while stop.run_until_cancelled(tokio::time::sleep(CATCH_UP_EVERY)).await.is_some() {
+        while stop.run_until_cancelled(tokio::time::sleep(FLUSH_INTERVAL)).await.is_some() {
             self.flush_retries(&index, clock.now());
         }
     }
 
     pub(super) fn flush_retries(&self, index: &Index, now: Moment) {
-        let unnoted = std::mem::take(&mut *self.unnoted.lock());
+        let unnoted = std::mem::take(&mut *self.pending_requests.lock());
         for (pod, at) in unnoted {
-            let waits = index.victim(&pod.namespace, &pod.name, &DefaultPolicy::default(), true, |facts| {
-                let stands = facts.victim.is_some_and(|victim| !victim.terminating);
-                let is_news = |hold: &&HoldView| {
-                    at.as_second() > hold.status.last_requested_at.unwrap_or(hold.spec.requested_at).as_second()
-                };
-                facts.hold.filter(is_news).filter(|_| stands).map(|hold| self.note(hold, at, now)).is_some()
-            });
+            let waits =
+                index.with_eviction_facts(&pod.namespace, &pod.name, &DefaultPolicy::default(), true, |facts| {
+                    let stands = facts.victim.is_some_and(|victim| !victim.terminating);
+                    let is_news = |hold: &&HoldView| {
+                        at.as_second() > hold.status.last_requested_at.unwrap_or(hold.spec.requested_at).as_second()
+                    };
+                    facts
+                        .hold
+                        .filter(is_news)
+                        .filter(|_| stands)
+                        .map(|hold| self.update_if_due(hold, at, now))
+                        .is_some()
+                });
             if waits {
-                self.unnoted.lock().entry(pod).or_insert(at);
+                self.pending_requests.lock().entry(pod).or_insert(at);
             }
         }
     }
 
-    fn note(&self, hold: &HoldView, at: Timestamp, now: Moment) {
+    fn update_if_due(&self, hold: &HoldView, at: Timestamp, now: Moment) {
         // A hold that started without an eviction request has a `requestedAt` that is not the time of a request.
         let first = (hold.spec.trigger == HoldTrigger::Eviction).then_some(hold.spec.requested_at);
         let known = hold.status.last_requested_at.max(first);
-        if known.is_some_and(|known| now.wall.duration_since(known) < NOTE_EVERY) {
+        if known.is_some_and(|known| now.wall.duration_since(known) < STATUS_UPDATE_INTERVAL) {
             return;
         }
-        let mut noted = self.noted.lock();
-        let is_recent = |noted: Noted| now.uptime.saturating_sub(noted.0) < NOTE_EVERY.unsigned_abs();
+        let mut noted = self.last_updates.lock();
+        let is_recent = |noted: LastUpdate| now.uptime.saturating_sub(noted.0) < STATUS_UPDATE_INTERVAL.unsigned_abs();
         if noted.get(&hold.uid).is_some_and(is_recent) {
             return;
         }
-        noted.put(&hold.uid, Noted(now.uptime));
+        noted.put(&hold.uid, LastUpdate(now.uptime));
         drop(noted);
-        let what = What::Asked { name: hold.name.clone(), uid: hold.uid.clone(), at };
-        self.put(Entry { namespace: hold.namespace.clone(), what });
+        let what = Operation::SetLastRequestedAt { name: hold.name.clone(), uid: hold.uid.clone(), at };
+        self.enqueue(Entry { namespace: hold.namespace.clone(), operation: what });
     }
 
-    fn put(&self, entry: Entry) {
+    fn enqueue(&self, entry: Entry) {
         let key = entry.key();
-        if !self.waiting.lock().insert(key.clone()) {
+        if !self.queued.lock().insert(key.clone()) {
             return;
         }
         if self.queue.try_send(entry).is_err() {
-            self.waiting.lock().remove(&key);
-            self.metrics.record("QueueFull");
+            self.queued.lock().remove(&key);
+            self.metrics.hold_recorded("QueueFull");
         }
     }
 }
@@ -206,7 +224,7 @@ struct Writer {
     client: Client,
     entries: Arc<tokio::sync::Mutex<mpsc::Receiver<Entry>>>,
     rate: Arc<TokenBucket>,
-    waiting: Arc<Mutex<HashSet<Key>>>,
+    queued: Arc<Mutex<HashSet<Key>>>,
     metrics: Arc<Metrics>,
     stop: CancellationToken,
 }
@@ -221,19 +239,19 @@ impl Writer {
             let Some(entry) = entry else { return };
             self.rate.take().await;
             let result = write_with_retries(&self.client, &entry).await;
-            self.metrics.record(result.as_ref().map_or_else(ApplyError::label, |written| written.label()));
-            match &entry.what {
-                What::Hold(spec, _) => log_hold_write(&entry.namespace, spec, &result),
-                What::Asked { name, .. } => log_request_write(&entry.namespace, name, &result),
+            self.metrics.hold_recorded(result.as_ref().map_or_else(ApplyError::label, |written| written.label()));
+            match &entry.operation {
+                Operation::CreateHold(spec, _) => log_hold_write(&entry.namespace, spec, &result),
+                Operation::SetLastRequestedAt { name, .. } => log_request_write(&entry.namespace, name, &result),
             }
-            self.waiting.lock().remove(&entry.key());
+            self.queued.lock().remove(&entry.key());
         }
     }
 }
 
 /// The outcome of a successful write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Written {
+enum WriteOutcome {
     /// The hold was created.
     Created,
     /// The hold already existed.
@@ -242,7 +260,7 @@ enum Written {
     Noted,
 }
 
-impl Written {
+impl WriteOutcome {
     fn label(self) -> &'static str {
         match self {
             Self::Created => "Created",
@@ -252,10 +270,10 @@ impl Written {
     }
 }
 
-fn log_hold_write(namespace: &str, spec: &HoldSpec, result: &Result<Written, ApplyError>) {
+fn log_hold_write(namespace: &str, spec: &HoldSpec, result: &Result<WriteOutcome, ApplyError>) {
     match result {
         // Log each hold once, on the replica that created the EvictionHold.
-        Ok(Written::Created) => tracing::info!(
+        Ok(WriteOutcome::Created) => tracing::info!(
             %namespace,
             victim = %spec.victim_name,
             node = %spec.victim_node,
@@ -276,7 +294,7 @@ fn log_hold_write(namespace: &str, spec: &HoldSpec, result: &Result<Written, App
     }
 }
 
-fn log_request_write(namespace: &str, hold: &str, result: &Result<Written, ApplyError>) {
+fn log_request_write(namespace: &str, hold: &str, result: &Result<WriteOutcome, ApplyError>) {
     match result {
         Ok(_) => {}
         Err(error) if error.is_benign() => {
@@ -291,7 +309,7 @@ fn log_request_write(namespace: &str, hold: &str, result: &Result<Written, Apply
     }
 }
 
-async fn write_with_retries(client: &Client, entry: &Entry) -> Result<Written, ApplyError> {
+async fn write_with_retries(client: &Client, entry: &Entry) -> Result<WriteOutcome, ApplyError> {
     let mut pauses = RETRIES.iter();
     loop {
         let error = match write(client, entry).await {
@@ -305,24 +323,26 @@ async fn write_with_retries(client: &Client, entry: &Entry) -> Result<Written, A
     }
 }
 
-async fn write(client: &Client, entry: &Entry) -> Result<Written, ApplyError> {
+async fn write(client: &Client, entry: &Entry) -> Result<WriteOutcome, ApplyError> {
     let namespace = &entry.namespace;
-    match &entry.what {
-        What::Hold(spec, earlier) => {
-            let object = holds::name_of(namespace, &hold_name(spec.reason, &spec.victim_name, &spec.victim_uid));
+    match &entry.operation {
+        Operation::CreateHold(spec, earlier) => {
+            let object = holds::display_name(namespace, &hold_name(spec.reason, &spec.victim_name, &spec.victim_uid));
             if let Some(earlier) = earlier {
-                match within(WRITE_TIMEOUT, object.clone(), holds::delete(client, earlier)).await {
+                match with_custom_timeout(WRITE_TIMEOUT, object.clone(), holds::delete(client, earlier)).await {
                     // Another replica deleted the hold first, or its drain has resumed.
                     Err(error) if error.is_benign() => {}
                     deleted => deleted?,
                 }
             }
-            let created = within(WRITE_TIMEOUT, object, holds::create(client, namespace, spec)).await?;
-            Ok(if created { Written::Created } else { Written::Exists })
+            let created = with_custom_timeout(WRITE_TIMEOUT, object, holds::create(client, namespace, spec)).await?;
+            Ok(if created { WriteOutcome::Created } else { WriteOutcome::Exists })
         }
-        What::Asked { name, uid, at } => {
+        Operation::SetLastRequestedAt { name, uid, at } => {
             let write = holds::note_request(client, namespace, name, uid, *at);
-            within(WRITE_TIMEOUT, holds::name_of(namespace, name), write).await.map(|()| Written::Noted)
+            with_custom_timeout(WRITE_TIMEOUT, holds::display_name(namespace, name), write)
+                .await
+                .map(|()| WriteOutcome::Noted)
         }
     }
 }

@@ -98,7 +98,7 @@ impl<'a> Review<'a> {
     /// Parses a request body.
     pub fn parse(body: &'a [u8]) -> Result<Self, serde_json::Error> {
         // Fall back to serde_json, because only it reports the location of an error.
-        Self::parse_whole(body).map_or_else(|| serde_json::from_slice(body), Ok)
+        Self::parse_with_object(body).map_or_else(|| serde_json::from_slice(body), Ok)
     }
 }
 
@@ -107,7 +107,7 @@ where
     Option<O>: Skim<'a>,
 {
     /// Parses a body and its object in one pass, which halves the cost. Returns `None` if either is malformed.
-    pub fn parse_whole(body: &'a [u8]) -> Option<Self> {
+    pub fn parse_with_object(body: &'a [u8]) -> Option<Self> {
         // The skipped parts must be valid UTF-8 too.
         simdutf8::basic::from_utf8(body).ok()?;
         skim::from_slice(body)
@@ -181,9 +181,9 @@ impl Eviction<'_> {
 
 /// The response to an AdmissionReview.
 #[derive(Clone, Debug, Default)]
-pub struct Answer {
+pub struct AdmissionResponse {
     /// The status to return to the client. `None` if the request is allowed.
-    pub refusal: Option<Refusal>,
+    pub denial: Option<Denial>,
     /// Warnings for the client to print.
     pub warnings: Vec<String>,
     /// The serialized JSON Patch. `None` if the object is not modified.
@@ -192,7 +192,7 @@ pub struct Answer {
 
 /// A denial with HTTP 429, like that of a PodDisruptionBudget. Every eviction client retries on this status.
 #[derive(Clone, Debug)]
-pub struct Refusal {
+pub struct Denial {
     /// The `message` of the Status.
     pub message: String,
     /// Machine-readable cause, in CamelCase.
@@ -226,9 +226,9 @@ struct WireCause<'a> {
     message: &'a str,
 }
 
-impl Answer {
+impl AdmissionResponse {
     /// Allows the request with a warning.
-    pub fn allow_with(warning: String) -> Self {
+    pub fn allow_with_warning(warning: String) -> Self {
         Self { warnings: vec![warning], ..Self::default() }
     }
 
@@ -236,13 +236,13 @@ impl Answer {
     /// them costs as much as the decision.
     pub fn encode(&self, api_version: Option<&str>, uid: &str) -> Vec<u8> {
         static BASE64: LazyLock<Simd> = LazyLock::new(|| Simd::standard(PAD));
-        let mut json = Vec::with_capacity(USUAL_BYTES);
+        let mut json = Vec::with_capacity(INITIAL_CAPACITY);
         match api_version.filter(|version| *version != V1) {
             Some(version) => append(&mut json, r#"{"apiVersion":"#, version),
             None => [r#"{"apiVersion":""#, V1, r#"""#].iter().for_each(|text| json.extend_from_slice(text.as_bytes())),
         }
         append(&mut json, r#","kind":"AdmissionReview","response":{"uid":"#, uid);
-        match &self.refusal {
+        match &self.denial {
             Some(refusal) => append(&mut json, r#","allowed":false,"status":"#, &refusal.status()),
             None => json.extend_from_slice(br#","allowed":true"#),
         }
@@ -262,7 +262,7 @@ impl Answer {
     }
 }
 
-impl Refusal {
+impl Denial {
     fn status(&self) -> WireStatus<'_> {
         let causes = [WireCause { reason: self.cause, message: &self.awaited }];
         let details = WireDetails { causes, retry_after_seconds: self.retry_after_seconds };
@@ -274,7 +274,7 @@ impl Refusal {
 const V1: &str = "admission.k8s.io/v1";
 
 /// Initial buffer capacity. Most responses and patches fit without reallocation.
-pub(super) const USUAL_BYTES: usize = 1024;
+pub(super) const INITIAL_CAPACITY: usize = 1024;
 
 /// Appends the raw JSON `before`, and then the serialized `value`.
 pub(super) fn append(json: &mut Vec<u8>, before: &str, value: &(impl Serialize + ?Sized)) {

@@ -8,7 +8,10 @@
 //! The parser accepts all JSON that serde_json accepts, except for an array in place of an object. It may also accept
 //! invalid JSON inside a skipped member, or a control character in a string. An API server sends neither. The parser
 //! returns no error details; use serde_json for those.
-#![expect(clippy::inline_always, reason = "functions that are not inlined are compiled without the SIMD target features")]
+#![expect(
+    clippy::inline_always,
+    reason = "functions that are not inlined are compiled without the SIMD target features"
+)]
 
 mod skip;
 #[cfg(test)]
@@ -43,11 +46,11 @@ pub(super) use skim_fields;
 
 /// Parses a complete document.
 pub(super) fn from_slice<'a, T: Skim<'a> + Default>(json: &'a [u8]) -> Option<T> {
-    read_at(Level::new(), json)
+    from_slice_with_level(Level::new(), json)
 }
 
 /// Parses a complete document with the given SIMD level.
-fn read_at<'a, T: Skim<'a> + Default>(level: Level, json: &'a [u8]) -> Option<T> {
+fn from_slice_with_level<'a, T: Skim<'a> + Default>(level: Level, json: &'a [u8]) -> Option<T> {
     let (mut json, mut value) = (Json { rest: json, level }, T::default());
     value.skim(&mut json)?;
     trimmed(json.rest).is_empty().then_some(value)
@@ -70,8 +73,8 @@ impl<'a> Json<'a> {
         let bit = |number: usize| 1_u64 << (number % 64);
         // Most keys can be ruled out by their length alone.
         let lengths = fields.iter().fold(0, |lengths, (key, _)| lengths | bit(key.len()));
-        let (mut rest, mut filled) = (behind(b'{', self.rest)?, 0);
-        let mut next = Some(rest).filter(|rest| behind(b'}', rest).is_none());
+        let (mut rest, mut filled) = (strip_byte(b'{', self.rest)?, 0);
+        let mut next = Some(rest).filter(|rest| strip_byte(b'}', rest).is_none());
         while let Some(member) = next.map(trimmed) {
             let field = match skip::plain_string(simd, member) {
                 Some((key, others)) => {
@@ -85,7 +88,7 @@ impl<'a> Json<'a> {
                     position(fields, key.as_bytes())
                 }
             };
-            rest = trimmed(behind(b':', rest)?);
+            rest = trimmed(strip_byte(b':', rest)?);
             rest = match field {
                 Some(field) if filled & bit(field) != 0 => return None,
                 Some(field) => {
@@ -95,18 +98,18 @@ impl<'a> Json<'a> {
                 }
                 None => rest.get(skip::value(simd, rest)?..)?,
             };
-            next = behind(b',', rest);
+            next = strip_byte(b',', rest);
         }
-        self.rest = behind(b'}', rest)?;
+        self.rest = strip_byte(b'}', rest)?;
         Some(())
     }
 
     /// Reads an array, and passes each element to `take`.
     pub fn list<T: Skim<'a> + Default>(&mut self, mut take: impl FnMut(T)) -> Option<()> {
-        self.takes(b"[").then_some(())?;
+        self.consume(b"[").then_some(())?;
         let mut is_first = true;
-        while !self.takes(b"]") {
-            (std::mem::take(&mut is_first) || self.takes(b",")).then_some(())?;
+        while !self.consume(b"]") {
+            (std::mem::take(&mut is_first) || self.consume(b",")).then_some(())?;
             let mut element = T::default();
             element.skim(self)?;
             take(element);
@@ -128,7 +131,7 @@ impl<'a> Json<'a> {
 
     /// Consumes `word` if it comes next, and returns whether it did.
     #[inline]
-    fn takes<const N: usize>(&mut self, word: &[u8; N]) -> bool {
+    fn consume<const N: usize>(&mut self, word: &[u8; N]) -> bool {
         trimmed(self.rest).strip_prefix(word).map(|rest| self.rest = rest).is_some()
     }
 }
@@ -141,7 +144,7 @@ fn position(fields: &[Field<'_, '_>], key: &[u8]) -> Option<usize> {
 
 /// Strips leading whitespace and then `byte`. Returns `None` if `byte` does not come next.
 #[inline(always)]
-fn behind(byte: u8, json: &[u8]) -> Option<&[u8]> {
+fn strip_byte(byte: u8, json: &[u8]) -> Option<&[u8]> {
     trimmed(json).strip_prefix(&[byte])
 }
 
@@ -174,14 +177,14 @@ impl<'a> Skim<'a> for Cow<'a, str> {
 
 impl<'a> Skim<'a> for bool {
     fn skim(&mut self, json: &mut Json<'a>) -> Option<()> {
-        *self = json.takes(b"true");
-        (*self || json.takes(b"false")).then_some(())
+        *self = json.consume(b"true");
+        (*self || json.consume(b"false")).then_some(())
     }
 }
 
 impl<'a, T: Skim<'a> + Default> Skim<'a> for Option<T> {
     fn skim(&mut self, json: &mut Json<'a>) -> Option<()> {
-        if json.takes(b"null") { Some(()) } else { self.get_or_insert_default().skim(json) }
+        if json.consume(b"null") { Some(()) } else { self.get_or_insert_default().skim(json) }
     }
 }
 

@@ -19,10 +19,10 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tower::ServiceExt as _;
 
-use super::recorder::{Entry, What};
+use super::recorder::{Entry, Operation};
 use super::*;
 use belay_api::config::Config;
-use belay_cluster::cache::index::{IndexSink, Policy, SeenNode, Target};
+use belay_cluster::cache::index::{IndexSink, ObservedNode, Policy, Target};
 use belay_cluster::project;
 use belay_cluster::testing;
 use belay_cluster::watch::Sink as _;
@@ -42,15 +42,15 @@ pub(super) struct Webhook {
 
 impl Webhook {
     /// Creates a webhook with this configuration and an empty cache.
-    pub(super) fn of(config: &Config) -> Self {
-        Self::with(config, |_| {})
+    pub(super) fn new(config: &Config) -> Self {
+        Self::with_setup(config, |_| {})
     }
 
-    fn with(config: &Config, set_up: impl FnOnce(&mut Handlers)) -> Self {
+    fn with_setup(config: &Config, set_up: impl FnOnce(&mut Handlers)) -> Self {
         let metrics = Arc::new(Metrics::default());
         let (recorder, records) = Recorder::queue(Arc::clone(&metrics));
         let (rules, selects) = config.busy_hints.compile().unwrap();
-        let settings = Arc::new(ArcSwap::from_pointee(Settings::of(config, "belay-system")));
+        let settings = Arc::new(ArcSwap::from_pointee(Settings::from_config(config, "belay-system")));
         let mut handlers = Handlers {
             selects: Arc::new(selects),
             replica: "belay-webhook-1".to_owned(),
@@ -62,7 +62,7 @@ impl Webhook {
 
     /// Adds the protected Deployment `default/web` to the cache. Its only pod is ready, and is the target of the recorded
     /// eviction.
-    pub(super) fn fill(&self) {
+    pub(super) fn cache_deployment(&self) {
         let owner = |kind: &str, name: &str, uid: &str| json!([{"apiVersion": "apps/v1", "kind": kind, "name": name, "uid": uid, "controller": true}]);
         let deployment = json!({
             "metadata": {"namespace": "default", "name": "web", "uid": "d", "generation": 1, "resourceVersion": "1",
@@ -84,7 +84,7 @@ impl Webhook {
         });
         let mut sink = IndexSink(self.handlers.index.clone());
         let node: NodeSubset = serde_json::from_value(json!({"metadata": {"name": "node-1"}})).unwrap();
-        sink.apply(SeenNode { view: project::node(&node), at: Clock::wall() });
+        sink.apply(ObservedNode { view: project::node(&node), at: Clock::wall() });
         sink.apply(project::deployment(&serde_json::from_value::<DeploymentSubset>(deployment).unwrap()));
         sink.apply(project::replica_set(&serde_json::from_value::<ReplicaSetSubset>(set).unwrap()));
         sink.apply(project::pod(&serde_json::from_value::<PodSubset>(pod).unwrap(), false));
@@ -100,7 +100,7 @@ impl Webhook {
         .unwrap();
         IndexSink(self.handlers.index.clone()).apply(Policy {
             view: project::policy(&policy),
-            target: Target::of(Some("web"), None),
+            target: Target::parse(Some("web"), None),
             generation: 1,
             resource_version: "1".into(),
             uid: "h".into(),
@@ -109,12 +109,12 @@ impl Webhook {
     }
 
     /// Adds a hold for the pod of the recorded eviction to the cache.
-    fn hold(&self) {
-        self.hold_with(&json!({}));
+    fn cache_handover_hold(&self) {
+        self.cache_handover_hold_with(&json!({}));
     }
 
     /// Adds that hold to the cache with this status.
-    fn hold_with(&self, status: &Value) {
+    fn cache_handover_hold_with(&self, status: &Value) {
         let requested = Clock::wall() - jiff::SignedDuration::from_mins(2);
         let hold = json!({
             "status": status,
@@ -156,7 +156,7 @@ impl Webhook {
 }
 
 /// Spawns a request that blocks, and asserts that the runtime still runs another task.
-fn others_pass<T: Send + 'static>(
+fn assert_other_tasks_run<T: Send + 'static>(
     runtime: &Runtime,
     request: impl Future<Output = T> + Send + 'static,
 ) -> tokio::task::JoinHandle<T> {
@@ -173,22 +173,22 @@ fn others_pass<T: Send + 'static>(
 }
 
 #[test]
-fn a_review_that_is_large_or_asks_busy_rules_keeps_no_other_request_waiting() {
+fn slow_review_does_not_block_other_requests() {
     let rules = "busyHints: {enabled: true, rules: [{name: a, podSelector: {matchLabels: {a: b}}, states: [{state: Busy, when: 'true'}]}]}";
     for (config, body) in [("", format!("{EVICTION}{}", " ".repeat(LARGE_BODY))), (rules, EVICTION.to_owned())] {
-        let (runtime, webhook) = (runtime().unwrap(), Webhook::of(&testing::config(config)));
-        webhook.fill();
+        let (runtime, webhook) = (runtime().unwrap(), Webhook::new(&testing::config(config)));
+        webhook.cache_deployment();
         let handlers = Arc::clone(&webhook.handlers);
         let takes_long = handlers.victims.lock();
-        let evicted = others_pass(&runtime, async move { webhook.review(EVICTION_PATH, body).await });
+        let evicted = assert_other_tasks_run(&runtime, async move { webhook.review(EVICTION_PATH, body).await });
         drop(takes_long);
         assert_eq!(runtime.block_on(evicted).unwrap()["status"]["code"], 429);
     }
 }
 
 #[tokio::test]
-async fn every_review_that_can_be_read_is_answered_with_200_whatever_it_holds() {
-    let webhook = Webhook::of(&testing::config(""));
+async fn parsable_review_gets_200_regardless_of_content() {
+    let webhook = Webhook::new(&testing::config(""));
     let request = |request: Value| json!({"apiVersion": "admission.k8s.io/v1", "request": request}).to_string();
     let table = [
         ("nothing but a uid", request(json!({"uid": "u"}))),
@@ -213,8 +213,8 @@ async fn every_review_that_can_be_read_is_answered_with_200_whatever_it_holds() 
 }
 
 #[tokio::test]
-async fn what_is_no_review_is_refused_with_400_and_says_why() {
-    let webhook = Webhook::of(&testing::config(""));
+async fn invalid_review_gets_400_with_reason() {
+    let webhook = Webhook::new(&testing::config(""));
     let deep = format!("{}1{}", "[".repeat(10_000), "]".repeat(10_000));
     let table = [
         ("no JSON", "application/json", "{".to_owned(), "not an AdmissionReview"),
@@ -238,12 +238,12 @@ async fn what_is_no_review_is_refused_with_400_and_says_why() {
 }
 
 #[test]
-fn what_the_endpoints_did_not_get_to_is_let_through_with_its_uid_and_a_word() {
+fn unserved_review_is_allowed_with_uid_and_warning() {
     let json = HeaderValue::from_static("application/json");
     let body = Bytes::from_static(EVICTION.as_bytes());
     let uri = EVICTION_PATH.parse().unwrap();
     for reason in [UnservedReason::Overloaded, UnservedReason::Panicked, UnservedReason::TimedOut] {
-        let response = unserved(Unserved { reason, uri: &uri, content_type: Some(&json), body: &body });
+        let response = fail_open(Unserved { reason, uri: &uri, content_type: Some(&json), body: &body });
         assert_eq!(response.status(), StatusCode::OK);
         let bytes =
             tokio::runtime::Runtime::new().unwrap().block_on(response.into_body().collect()).unwrap().to_bytes();

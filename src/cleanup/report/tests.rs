@@ -1,10 +1,10 @@
 use super::*;
 
 #[test]
-fn people_read_what_would_be_cleaned_and_how_much_was() {
+fn text_lists_objects_in_dry_run_and_counts_otherwise() {
     let objects = || {
         let pod = ObjectRef { namespace: "ci".into(), name: "w".into(), uid: "u".into(), resource_version: "1".into() };
-        vec![Cleaned::of("Pod", &pod, ["a", "b"]), Cleaned::of("Deployment", &pod, ["c"])]
+        vec![Cleaned::new("Pod", &pod, ["a", "b"]), Cleaned::new("Deployment", &pod, ["c"])]
     };
     let told = |report: &Report| {
         let mut page = Page::new(None, false);
@@ -12,10 +12,10 @@ fn people_read_what_would_be_cleaned_and_how_much_was() {
         page.text().to_owned()
     };
     assert_eq!(
-        told(&Report::of(true, objects())),
+        told(&Report::new(true, objects())),
         "Pod ci/w: a, b\nDeployment ci/w: c\n1 pods would be cleaned and 1 surges reverted; nothing was changed\n"
     );
-    let mut done = Report::of(false, objects());
+    let mut done = Report::new(false, objects());
     done.add(objects());
     assert_eq!(told(&done), "2 pods cleaned, 2 surges reverted\n");
 }

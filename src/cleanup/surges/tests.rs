@@ -1,7 +1,7 @@
 use serde_json::{Value, json};
 
 use super::*;
-use belay_cluster::testing::{self, ApiServer, Asked, Kind, Reply};
+use belay_cluster::testing::{self, ApiServer, Kind, RecordedRequest, Reply};
 
 fn object(kind: &str, name: &str, annotation: Option<&str>, spec: &Value) -> Value {
     let mut meta = json!({"namespace": "shop", "name": name, "uid": format!("uid of {name}"), "resourceVersion": "7"});
@@ -11,11 +11,11 @@ fn object(kind: &str, name: &str, annotation: Option<&str>, spec: &Value) -> Val
     json!({"kind": kind, "apiVersion": "v1", "metadata": meta, "spec": spec})
 }
 
-const KEDA: &[Kind] = &[Kind::in_namespaces(["keda.sh", "v1alpha1", "ScaledObject", "scaledobjects"])];
+const KEDA: &[Kind] = &[Kind::namespaced(["keda.sh", "v1alpha1", "ScaledObject", "scaledobjects"])];
 
 /// Serves a Deployment, an autoscaler and a ScaledObject with a surge each, and KEDA's copy of the last. Also serves a
 /// Deployment without a surge, and one with a corrupt record.
-fn answer(asked: &Asked) -> Reply {
+fn answer(asked: &RecordedRequest) -> Reply {
     let surged = surge::render(&testing::surge(Some(3)));
     let deployments = [
         object("Deployment", "web", Some(&surged), &json!({"replicas": 4})),
@@ -35,13 +35,13 @@ fn answer(asked: &Asked) -> Reply {
         ("/apis/keda.sh/v1alpha1", "scaledobjects", &scaled),
     ];
     for (group, plural, objects) in paths {
-        if asked.what == format!("GET {group}/{plural}") {
+        if asked.method_and_path == format!("GET {group}/{plural}") {
             return Reply::Json(json!({"kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1",
                 "metadata": {"resourceVersion": "9"}, "items": objects}));
         }
         for object in objects {
             let path = format!("{group}/namespaces/shop/{plural}/{}", object["metadata"]["name"].as_str().unwrap());
-            if asked.what == format!("GET {path}") || asked.what == format!("PATCH {path}") {
+            if asked.method_and_path == format!("GET {path}") || asked.method_and_path == format!("PATCH {path}") {
                 return Reply::Json(object.clone());
             }
         }
@@ -50,15 +50,17 @@ fn answer(asked: &Asked) -> Reply {
 }
 
 fn patches(api: &ApiServer) -> Vec<(String, Value)> {
-    let asked = api.asked().into_iter().filter(|asked| asked.what.starts_with("PATCH"));
-    asked.map(|asked| (asked.what.rsplitn(3, '/').take(2).collect::<Vec<_>>().join(" "), asked.body)).collect()
+    let asked = api.take_requests().into_iter().filter(|asked| asked.method_and_path.starts_with("PATCH"));
+    asked
+        .map(|asked| (asked.method_and_path.rsplitn(3, '/').take(2).collect::<Vec<_>>().join(" "), asked.body))
+        .collect()
 }
 
 #[tokio::test]
-async fn every_surge_is_put_back_to_the_number_before_it_where_nobody_changed_it_since() {
+async fn surges_are_reverted_unless_count_was_changed() {
     let api = ApiServer::serving(KEDA, answer).await;
     let done = pass(&api.client, Some(&TokenBucket::new(1000))).await.unwrap();
-    assert_eq!((done.found, done.objects.len(), done.refused.len(), done.is_whole), (5, 5, 0, true));
+    assert_eq!((done.found, done.objects.len(), done.refused.len(), done.is_complete), (5, 5, 0, true));
     let expected = |name: &str, spec: Value| {
         let mut patch = json!({"spec": spec, "metadata": {"uid": format!("uid of {name}"), "resourceVersion": "7",
             "annotations": {SURGE_ANNOTATION: null}}});
@@ -78,18 +80,19 @@ async fn every_surge_is_put_back_to_the_number_before_it_where_nobody_changed_it
 }
 
 #[tokio::test]
-async fn without_a_rate_or_without_keda_nothing_more_than_that_is_done() {
+async fn dry_run_without_keda_only_lists_surges() {
     let api = ApiServer::start(answer).await;
     let seen = pass(&api.client, None).await.unwrap();
-    assert_eq!((seen.found, seen.objects.len(), seen.is_whole), (4, 4, true));
+    assert_eq!((seen.found, seen.objects.len(), seen.is_complete), (4, 4, true));
     assert_eq!(patches(&api), []);
 }
 
 #[tokio::test]
-async fn what_changes_meanwhile_is_met_again_and_what_is_refused_is_told() {
+async fn transient_errors_are_retried_and_rejections_reported() {
     for (code, refused) in [(409, 0), (404, 0), (503, 0), (403, 1)] {
         let api = ApiServer::serving(KEDA, move |asked| {
-            let is_bent = asked.what.starts_with("PATCH") && asked.what.ends_with("deployments/web");
+            let is_bent =
+                asked.method_and_path.starts_with("PATCH") && asked.method_and_path.ends_with("deployments/web");
             if is_bent { Reply::Status(code, "words") } else { answer(asked) }
         })
         .await;
@@ -100,7 +103,7 @@ async fn what_changes_meanwhile_is_met_again_and_what_is_refused_is_told() {
 }
 
 #[test]
-fn a_number_is_put_back_only_where_it_is_still_the_raised_one() {
+fn count_is_restored_only_if_still_surged() {
     let (to, none) = (testing::surge(Some(2)), testing::surge(None));
     let table = [
         (Some(4), Some(&to), Some(2)),

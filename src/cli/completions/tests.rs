@@ -1,28 +1,32 @@
 use super::*;
-use belay_testing::Folder;
+use belay_testing::TempDir;
 
-fn told(words: &[&str]) -> String {
+fn completion_output(words: &[&str]) -> String {
     let args = std::iter::once(&"kubectl_complete-belay").chain(words);
     String::from_utf8(candidates(args.map(OsString::from).collect()).unwrap()).unwrap()
 }
 
 fn values(words: &[&str]) -> Vec<String> {
-    let lines: Vec<_> = told(words).lines().map(str::to_owned).collect();
+    let lines: Vec<_> = completion_output(words).lines().map(str::to_owned).collect();
     lines.iter().map(|line| line.split('\t').next().unwrap_or_default().to_owned()).collect()
 }
 
 #[test]
-fn kubectl_is_told_commands_types_flags_and_their_values() {
+fn kubectl_completes_commands_types_flags_and_values() {
     assert_eq!(values(&["exp"]), ["explain", ":4"]);
     assert_eq!(values(&["explain", ""])[..3], ["pod", "node", "workload"]);
     assert_eq!(values(&["explain", "pod", "w", "--kubec"]), ["--kubeconfig", ":4"]);
     assert_eq!(values(&["explain", "pod", "w", "-o", ""]), ["text", "json", ":4"]);
-    assert!(told(&["exp"]).starts_with("explain\tShow the state of a pod"), "{}", told(&["exp"]));
+    assert!(
+        completion_output(&["exp"]).starts_with("explain\tShow the state of a pod"),
+        "{}",
+        completion_output(&["exp"])
+    );
     assert_eq!(values(&["nothing-like-that", ""]).last().map(String::as_str), Some(":4"));
 }
 
 #[test]
-fn there_is_a_script_for_each_shell_that_names_every_command() {
+fn each_shell_script_includes_every_command() {
     for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
         let mut script = Vec::new();
         generate(shell, &mut InvokedAs::Program.command(), "belay", &mut script);
@@ -35,7 +39,7 @@ fn there_is_a_script_for_each_shell_that_names_every_command() {
 
 /// Returns the completions that bash offers for the last word.
 fn offered(words: &[&str]) -> Vec<String> {
-    let folder = Folder::new();
+    let folder = TempDir::new();
     let mut script = Vec::new();
     generate(Shell::Bash, &mut InvokedAs::Program.command(), "belay", &mut script);
     let file = folder.write("belay.bash", &String::from_utf8(script).unwrap());
@@ -53,7 +57,7 @@ fn offered(words: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn bash_completes_by_the_script() {
+fn bash_script_completes_arguments() {
     assert_eq!(offered(&["check"]), ["check-config"]);
     assert_eq!(offered(&["explain", "--kubec"]), ["--kubeconfig"]);
     assert_eq!(offered(&["explain", "--output", ""]), ["text", "json"]);

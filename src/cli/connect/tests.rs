@@ -1,7 +1,7 @@
 use clap::Parser;
 
 use super::*;
-use belay_testing::Folder;
+use belay_testing::TempDir;
 
 #[derive(Parser)]
 struct Program {
@@ -29,7 +29,7 @@ contexts:
     )
 }
 
-async fn config(folder: &Folder, current: &str, args: &[&str]) -> Result<Config, String> {
+async fn config(folder: &TempDir, current: &str, args: &[&str]) -> Result<Config, String> {
     let file = folder.write("kubeconfig", &kubeconfig(current));
     let named = ["--kubeconfig", file.to_str().unwrap()];
     let args = parsed(&[&named, args].concat()).unwrap();
@@ -37,8 +37,8 @@ async fn config(folder: &Folder, current: &str, args: &[&str]) -> Result<Config,
 }
 
 #[tokio::test]
-async fn the_flags_choose_cluster_namespace_and_who_asks_as_kubectls_do() {
-    let folder = Folder::new();
+async fn flags_select_cluster_namespace_and_user() {
+    let folder = TempDir::new();
     let of_current = config(&folder, "first", &[]).await.unwrap();
     assert_eq!(of_current.default_namespace, "default");
     assert_eq!(of_current.cluster_url, "https://127.0.0.1:1");
@@ -58,8 +58,8 @@ async fn the_flags_choose_cluster_namespace_and_who_asks_as_kubectls_do() {
 }
 
 #[tokio::test]
-async fn a_kubeconfig_that_does_not_do_is_told_with_what_to_do() {
-    let folder = Folder::new();
+async fn kubeconfig_error_includes_remedy() {
+    let folder = TempDir::new();
     let no_context = config(&folder, "first", &["--context", "third"]).await.unwrap_err();
     assert!(no_context.ends_with("has no context \"third\"; available contexts: first, second"), "{no_context}");
     let none_current = config(&folder, "\"\"", &[]).await.unwrap_err();
@@ -70,7 +70,7 @@ async fn a_kubeconfig_that_does_not_do_is_told_with_what_to_do() {
 }
 
 #[test]
-fn a_wrong_flag_is_told_by_its_name() {
+fn invalid_flag_error_shows_correct_usage() {
     for (args, words) in [
         (&["--as-group", "a"][..], "--as <USER>"),
         (&["--request-timeout", "soon"], "10m"),

@@ -30,7 +30,7 @@ impl Kind {
 
     /// Parses a type as kubectl does: case-insensitively, with an optional group (`deployments.apps`,
     /// `deployments.v1.apps`).
-    fn by(name: &str) -> Option<Self> {
+    fn from_name(name: &str) -> Option<Self> {
         let name = name.to_ascii_lowercase();
         let name = name.strip_suffix(".apps").map_or(&*name, |name| name.strip_suffix(".v1").unwrap_or(name));
         Self::ALL.into_iter().find(|kind| kind.names().contains(&name))
@@ -58,11 +58,11 @@ impl Subject {
             Some((kind, name)) => (kind, Some(name.to_owned())),
             None => (text, None),
         };
-        Some(Self { kind: Kind::by(kind)?, name })
+        Some(Self { kind: Kind::from_name(kind)?, name })
     }
 
     /// Resolves the object from `TYPE/NAME` or the separate `name` argument. Either can include a namespace.
-    pub(super) fn named<'a>(
+    pub(super) fn resolve<'a>(
         &'a self,
         name: Option<&'a str>,
         namespace: Option<&'a str>,

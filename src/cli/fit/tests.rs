@@ -1,7 +1,7 @@
 use clap::Parser;
 
 use super::*;
-use belay_testing::Folder;
+use belay_testing::TempDir;
 
 #[derive(Parser)]
 struct Program {
@@ -25,8 +25,8 @@ contexts: [{name: here, context: {cluster: one, user: me, namespace: shop}}]
 
 /// Runs `belay fit` and lists the pods, with `+` after each that fits. `{}` in `args` is a directory with two
 /// manifests.
-async fn asked(args: &str) -> Result<String, String> {
-    let folder = Folder::new();
+async fn run_fit(args: &str) -> Result<String, String> {
+    let folder = TempDir::new();
     let (cluster, kubeconfig) = (folder.write("cluster", CLUSTER), folder.write("kubeconfig", KUBECONFIG));
     for name in ["x", "y"] {
         let spec = "{containers: [{name: c, resources: {limits: {cpu: 2}}}]}";
@@ -44,7 +44,7 @@ async fn asked(args: &str) -> Result<String, String> {
 }
 
 #[tokio::test]
-async fn the_arguments_say_which_pods_are_asked_about() {
+async fn arguments_select_pods() {
     let table = [
         ("", "ci/one+ ci/two+ shop/web-"),
         ("shop/web", "shop/web+"),
@@ -57,12 +57,12 @@ async fn the_arguments_say_which_pods_are_asked_about() {
         ("-f {}", "shop/x+ shop/y-"),
     ];
     for (args, expected) in table {
-        assert_eq!(asked(args).await.as_deref(), Ok(expected), "{args}");
+        assert_eq!(run_fit(args).await.as_deref(), Ok(expected), "{args}");
     }
 }
 
 #[tokio::test]
-async fn a_question_that_cannot_be_answered_ends_with_its_code() {
+async fn errors_have_matching_exit_code() {
     let table = [
         ("ci/nobody", "1: ", "ci/nobody"),
         ("-f {}/z.yaml", "1: ", "z.yaml: No such file"),
@@ -71,7 +71,7 @@ async fn a_question_that_cannot_be_answered_ends_with_its_code() {
         ("-f - --from -", "2: ", "standard input can be read only once"),
     ];
     for (args, code, words) in table {
-        let error = asked(args).await.unwrap_err();
+        let error = run_fit(args).await.unwrap_err();
         assert!(error.starts_with(code) && error.contains(words), "{error}");
     }
 }

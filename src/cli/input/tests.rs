@@ -9,13 +9,13 @@ struct Program {
 }
 
 #[test]
-fn only_gates_that_change_nothing_are_warned_of() {
+fn only_ignored_gates_cause_warning() {
     let table = [
         ("SpotToSpotConsolidation=true,DRAAdminAccess=false", None),
         ("DRAAdminAccess=true,DRAAdminAcess=true,NodeRepair=false", Some("ignoring DRAAdminAcess, NodeRepair; the")),
     ];
     for (gates, words) in table {
-        let warning = Program::parse_from(["belay", "--feature-gates", gates]).input.idle_gates();
+        let warning = Program::parse_from(["belay", "--feature-gates", gates]).input.ignored_gates_warning();
         assert_eq!(warning.is_some(), words.is_some(), "{warning:?}");
         assert!(warning.unwrap_or_default().contains(words.unwrap_or_default()), "{gates}");
     }

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn what_is_logged_is_asked_for_by_our_variable_or_else_by_that_of_every_program() {
+fn belay_log_takes_precedence_over_rust_log() {
     let table = [
         (None, None, ("BELAY_LOG", "info")),
         (None, Some("warn"), ("RUST_LOG", "warn")),
@@ -10,7 +10,7 @@ fn what_is_logged_is_asked_for_by_our_variable_or_else_by_that_of_every_program(
         (Some("info,belay[{object}]=debug"), Some(""), ("BELAY_LOG", "info,belay[{object}]=debug")),
     ];
     for (ours, of_all, expected) in table {
-        assert_eq!(chosen(ours, of_all), expected);
+        assert_eq!(select_filter(ours, of_all), expected);
         assert!(filter(ours, of_all).is_ok(), "{expected:?}");
     }
     for (ours, of_all, name) in [(Some("belay=loud"), None, "BELAY_LOG"), (None, Some("belay=loud"), "RUST_LOG")] {
@@ -20,7 +20,7 @@ fn what_is_logged_is_asked_for_by_our_variable_or_else_by_that_of_every_program(
 }
 
 #[test]
-fn no_word_switches_the_log_off_by_mistake() {
+fn unknown_level_does_not_disable_logging() {
     for (word, most) in [
         ("warning", LevelFilter::WARN),
         ("belay=Warning", LevelFilter::WARN),
@@ -37,7 +37,7 @@ fn no_word_switches_the_log_off_by_mistake() {
 }
 
 #[test]
-fn a_level_for_the_webhook_holds_for_its_server() {
+fn webhook_level_applies_to_webhook_server() {
     for (text, holds) in
         [("off,belay::webhook=debug", true), ("belay::webhook=debug,belay=warn", true), ("belay::cluster=debug", false)]
     {

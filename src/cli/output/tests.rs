@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn colour_is_for_terminals_and_for_those_who_ask() {
+fn color_is_used_on_terminal_or_when_forced() {
     use ColorChoice::{Always, Auto, Never};
     let table = [
         (Auto, true, None, Some("xterm"), true),
@@ -14,14 +14,14 @@ fn colour_is_for_terminals_and_for_those_who_ask() {
         (Never, true, None, Some("xterm"), false),
     ];
     for (choice, is_terminal, no_color, term, expected) in table {
-        let found = is_coloured(choice, is_terminal, no_color.map(OsStr::new), term.map(OsStr::new));
+        let found = use_color(choice, is_terminal, no_color.map(OsStr::new), term.map(OsStr::new));
         assert_eq!(found, expected, "{choice} terminal={is_terminal} NO_COLOR={no_color:?} TERM={term:?}");
     }
 }
 
 #[test]
-fn a_terminal_that_does_not_know_its_width_has_eighty_columns_and_none_is_too_narrow() {
-    for (columns, expected) in [(Some(120), 120), (Some(10), NARROWEST), (Some(0), 80), (None, 80)] {
+fn width_defaults_to_80_and_has_minimum() {
+    for (columns, expected) in [(Some(120), 120), (Some(10), MIN_WIDTH), (Some(0), 80), (None, 80)] {
         assert_eq!(width(columns), expected, "{columns:?}");
     }
 }

@@ -23,7 +23,7 @@ pub(in crate::cli) struct PlanArgs {
     pub(super) search: SearchArgs,
     /// Output format.
     #[arg(short, long, default_value = "text", help_heading = "Output")]
-    pub(super) output: Form,
+    pub(super) output: PlanFormat,
     /// When to use color. auto uses color on a terminal, unless NO_COLOR is set or TERM is dumb.
     #[arg(long, value_name = "WHEN", default_value = "auto", help_heading = "Output")]
     pub(super) color: ColorChoice,
@@ -37,7 +37,7 @@ pub(in crate::cli) struct PlanArgs {
 
 /// The output format of a plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(super) enum Form {
+pub(super) enum PlanFormat {
     /// Human-readable text.
     Text,
     /// One JSON document. Later versions only add fields.

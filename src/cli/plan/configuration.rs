@@ -13,7 +13,7 @@ pub(super) fn load(path: &Path) -> anyhow::Result<Consolidation> {
 }
 
 /// Parses the section from the ConfigMaps in the input. If there are several, prefers the one in `namespace`.
-pub(super) fn found(configurations: &[Configuration], namespace: &str) -> anyhow::Result<Option<Consolidation>> {
+pub(super) fn from_input(configurations: &[Configuration], namespace: &str) -> anyhow::Result<Option<Consolidation>> {
     let ours = configurations.iter().find(|one| one.namespace == namespace).or(configurations.first());
     let parse = |one: &Configuration| {
         let name = format!("ConfigMap {}/{}", one.namespace, one.name);

@@ -5,25 +5,25 @@ use clap::Parser as _;
 use super::*;
 use belay_cluster::testing::{ApiServer, Reply};
 
-fn reached(replica: &str) -> Found {
+fn reached(replica: &str) -> ProbeOutcome {
     Verdict::Reached { replica: replica.into() }.into()
 }
 
-fn missed() -> Found {
+fn missed() -> ProbeOutcome {
     Verdict::NotReached(NotReachedReason::Silent).into()
 }
 
-fn refused() -> Found {
+fn refused() -> ProbeOutcome {
     Verdict::Refused { message: "HTTP 403: no such right".into() }.into()
 }
 
-fn report(found: Vec<Found>) -> Report {
-    Report::of(found).expect("at least one attempt")
+fn report(found: Vec<ProbeOutcome>) -> Report {
+    Report::from_attempts(found).expect("at least one attempt")
 }
 
 #[test]
-fn the_worst_of_all_attempts_is_told_with_who_answered() {
-    let unread = || Found { unread: Some("you may not read it".into()), ..reached("a") };
+fn text_reports_worst_result_and_replicas() {
+    let unread = || ProbeOutcome { unread: Some("you may not read it".into()), ..reached("a") };
     let silent = NotReachedReason::Silent.to_string();
     let table = [
         ("one attempt", vec![reached("a")], 0, "Webhook: reached\nAnswered by:\n  a, once\n".to_owned()),
@@ -68,7 +68,7 @@ fn the_worst_of_all_attempts_is_told_with_who_answered() {
 }
 
 #[test]
-fn programs_are_told_the_same() {
+fn json_reports_worst_result_and_replicas() {
     let expected = serde_json::json!({
         "result": "NotReached",
         "reason": "Silent",
@@ -86,7 +86,10 @@ struct Line {
 }
 
 /// Returns the installation that `args` selects among `belays`, given as namespaces and configuration names.
-async fn place_among(belays: &'static [(&'static str, &'static str)], args: &[&str]) -> Result<Option<String>, String> {
+async fn select_installation(
+    belays: &'static [(&'static str, &'static str)],
+    args: &[&str],
+) -> Result<Option<String>, String> {
     let api = ApiServer::start(move |_| {
         let of = |(namespace, name): &(&str, &str)| {
             serde_json::json!({
@@ -102,7 +105,7 @@ async fn place_among(belays: &'static [(&'static str, &'static str)], args: &[&s
     })
     .await;
     let line = Line::try_parse_from(std::iter::once("probe").chain(args.iter().copied())).expect("good arguments");
-    let place = place(&api.client, &line.args).await.map_err(|error| format!("{error:#}"))?;
+    let place = find_installation(&api.client, &line.args).await.map_err(|error| format!("{error:#}"))?;
     Ok(place.map(|(namespace, name)| format!("{namespace}/{name}")))
 }
 
@@ -111,16 +114,16 @@ async fn belay_is_found_unless_there_are_several() {
     let one: &[_] = &[("belay-system", "belay")];
     let two: &[_] = &[("belay-system", "belay"), ("platform", "rope")];
     let found = |text: &str| Ok(Some(text.to_owned()));
-    assert_eq!(place_among(one, &[]).await, found("belay-system/belay"));
-    assert_eq!(place_among(&[], &[]).await, Ok(None));
-    assert_eq!(place_among(one, &["-n", "elsewhere"]).await, Ok(None));
-    assert_eq!(place_among(two, &["-n", "platform"]).await, found("platform/rope"));
+    assert_eq!(select_installation(one, &[]).await, found("belay-system/belay"));
+    assert_eq!(select_installation(&[], &[]).await, Ok(None));
+    assert_eq!(select_installation(one, &["-n", "elsewhere"]).await, Ok(None));
+    assert_eq!(select_installation(two, &["-n", "platform"]).await, found("platform/rope"));
     assert_eq!(
-        place_among(&[], &["-n", "a", "--configuration", "b"]).await,
+        select_installation(&[], &["-n", "a", "--configuration", "b"]).await,
         found("a/b"),
         "explicit names skip discovery"
     );
-    let problem = place_among(two, &[]).await.unwrap_err();
+    let problem = select_installation(two, &[]).await.unwrap_err();
     for word in ["belay-system (belay)", "platform (rope)", "--namespace"] {
         assert!(problem.contains(word), "{problem}");
     }

@@ -60,21 +60,21 @@ fn must_stay(case: &Value) -> Option<bool> {
 }
 
 #[tokio::test]
-async fn every_recorded_answer_of_cluster_autoscaler_is_ours_with_its_reason_and_ranks_go_by_it() {
+async fn predictions_match_recorded_cluster_autoscaler_results() {
     let records: Value = serde_json::from_str(include_str!("cluster-autoscaler.json")).unwrap();
     let now: Timestamp = records["now"].as_str().unwrap().parse().unwrap();
     let cases = records["cases"].as_array().unwrap();
     assert_eq!(cases.len(), 590);
     let current = Arc::new(Mutex::new(Value::Null));
     let served = Arc::clone(&current);
-    let api = ApiServer::start(move |asked| answer(&served.lock(), &asked.what)).await;
+    let api = ApiServer::start(move |asked| answer(&served.lock(), &asked.method_and_path)).await;
     let config = testing::config("evictionHold: {enabled: false}");
     let mut differences = Vec::new();
     for case in cases {
         current.lock().clone_from(case);
         let namespace = case["pod"]["metadata"]["namespace"].as_str().unwrap();
         let seen = fetch::pod(&api.client, &config, "belay-system", namespace, "pod").await.unwrap();
-        let (report, _) = told(&pod::explain(&seen, now));
+        let (report, _) = render(&pod::explain(&seen, now));
         let (ours, stays) = (&report["removers"][0], report["mustStay"].is_string());
         let (verdicts, words) = expected(case);
         let agrees = verdicts.iter().any(|verdict| ours["verdict"] == *verdict)

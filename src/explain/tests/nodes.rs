@@ -7,8 +7,8 @@ use belay_decide::ownership::MANAGED_ANNOTATION as MANAGED;
 
 use super::*;
 use belay_cluster::project;
-use belay_cluster::project::cost::LeftOut;
-use belay_cluster::testing::{Asked, Kind};
+use belay_cluster::project::cost::CostExclusions;
+use belay_cluster::testing::{Kind, RecordedRequest};
 
 const ALL_PODS: &str = "GET /api/v1/pods";
 const ALL_SETS: &str = "GET /apis/apps/v1/replicasets";
@@ -20,13 +20,13 @@ const POOLS: &str = "GET /apis/karpenter.sh/v1/nodepools";
 
 /// The kinds that Karpenter installs.
 const KARPENTER: &[Kind] = &[
-    Kind::of_cluster(["karpenter.sh", "v1", "NodeClaim", "nodeclaims"]),
-    Kind::of_cluster(["karpenter.sh", "v1", "NodePool", "nodepools"]),
+    Kind::cluster_scoped(["karpenter.sh", "v1", "NodeClaim", "nodeclaims"]),
+    Kind::cluster_scoped(["karpenter.sh", "v1", "NodePool", "nodepools"]),
 ];
 
 /// The objects and responses of a mock API server.
 #[derive(Clone, Default)]
-struct Scene {
+struct MockCluster {
     objects: BTreeMap<&'static str, Vec<Value>>,
     replies: BTreeMap<&'static str, Reply>,
     has_karpenter: bool,
@@ -37,7 +37,7 @@ fn merged(mut value: Value, merge: &Value) -> Value {
     value
 }
 
-fn ours(value: &str) -> Value {
+fn belay_cost(value: &str) -> Value {
     json!({"metadata": {"annotations": {COST: value, MANAGED: json!({COST: value}).to_string()}}})
 }
 
@@ -45,7 +45,7 @@ fn annotated(key: &str, value: &str) -> Value {
     json!({"metadata": {"annotations": {key: value}}})
 }
 
-impl Scene {
+impl MockCluster {
     /// Creates three nodes in the pool `default`: `n1` with one `web` pod, `n2` with two `web` pods and one `api` pod,
     /// and `n3` with one `web` pod and two `api` pods.
     fn new() -> Self {
@@ -121,7 +121,7 @@ impl Scene {
     async fn api(&self) -> ApiServer {
         let scene = self.clone();
         ApiServer::serving(if self.has_karpenter { KARPENTER } else { &[] }, move |asked| {
-            let what = asked.what.as_str();
+            let what = asked.method_and_path.as_str();
             scene.replies.get(what).cloned().unwrap_or_else(|| {
                 let empty = [NODES, ALL_SETS, ALL_PODS, CONTROLLERS, ALL_DEPLOYMENTS, BUDGETS, CLAIMS, POOLS]
                     .contains(&what)
@@ -135,22 +135,25 @@ impl Scene {
         .await
     }
 
-    async fn explain_by(&self, settings: &str, node: &str) -> (Value, String) {
+    async fn explain_with_config(&self, settings: &str, node: &str) -> (Value, String) {
         let api = self.api().await;
         let now = Clock::wall();
         let seen = fetch::cluster(&api.client, &testing::config(settings), "belay-system", now).await.unwrap();
-        assert!(api.asked().iter().all(|asked| asked.what.starts_with("GET ")), "nothing is changed");
+        assert!(
+            api.take_requests().iter().all(|asked| asked.method_and_path.starts_with("GET ")),
+            "nothing is changed"
+        );
         let report = node::explain(&seen, node, now).expect("there is such a node");
-        told(&report)
+        render(&report)
     }
 
     async fn explain(&self, node: &str) -> (Value, String) {
-        self.explain_by("deletionCost: {enabled: true}", node).await
+        self.explain_with_config("deletionCost: {enabled: true}", node).await
     }
 }
 
 /// Returns two objects per page if the request has a limit.
-fn page(objects: &[Value], asked: &Asked) -> Reply {
+fn page(objects: &[Value], asked: &RecordedRequest) -> Reply {
     if !asked.query.contains_key("limit") {
         return list(objects);
     }
@@ -162,32 +165,35 @@ fn page(objects: &[Value], asked: &Asked) -> Reply {
 }
 
 #[tokio::test]
-async fn the_cluster_is_read_in_pages_and_begun_anew_where_one_is_too_old() {
-    let scene = Scene::new().on_karpenter();
+async fn paged_list_restarts_after_expired_token() {
+    let scene = MockCluster::new().on_karpenter();
     let refused = AtomicBool::new(false);
     let answering = scene.clone();
     let api = ApiServer::serving(KARPENTER, move |asked| {
-        if asked.what == ALL_PODS && asked.query.contains_key("continue") && !refused.swap(true, Ordering::Relaxed) {
+        if asked.method_and_path == ALL_PODS
+            && asked.query.contains_key("continue")
+            && !refused.swap(true, Ordering::Relaxed)
+        {
             return Reply::Status(410, "The provided continue parameter is too old");
         }
-        answering.objects.get(asked.what.as_str()).map_or_else(|| list(&[]), |objects| page(objects, asked))
+        answering.objects.get(asked.method_and_path.as_str()).map_or_else(|| list(&[]), |objects| page(objects, asked))
     })
     .await;
     let config = testing::config("deletionCost: {enabled: true}");
     let seen = fetch::cluster(&api.client, &config, "belay-system", Clock::wall()).await.unwrap();
     assert_eq!((seen.cluster.pods_of("uid-of-web").len(), seen.cluster.pods_of("uid-of-api").len()), (4, 3));
-    let asked = api.asked();
+    let asked = api.take_requests();
     assert!(asked.iter().all(|asked| asked.query["limit"] == "500"), "{asked:?}");
-    let pods: Vec<_> = asked.iter().filter(|asked| asked.what == ALL_PODS).collect();
+    let pods: Vec<_> = asked.iter().filter(|asked| asked.method_and_path == ALL_PODS).collect();
     let tokens: Vec<_> = pods.iter().map(|asked| asked.query.get("continue").map_or("", String::as_str)).collect();
     assert_eq!(tokens, ["", "2", "", "2", "4", "6"]);
 }
 
 #[tokio::test]
-async fn a_ranked_node_is_explained_by_its_place_its_neighbours_and_what_goes_next() {
-    let scene = Scene::new()
-        .with(ALL_PODS, "web-4", &ours("-5"))
-        .with(ALL_PODS, "web-1", &ours("-900"))
+async fn ranked_node_shows_position_neighbors_and_removals() {
+    let scene = MockCluster::new()
+        .with(ALL_PODS, "web-4", &belay_cost("-5"))
+        .with(ALL_PODS, "web-1", &belay_cost("-900"))
         .with(ALL_PODS, "api-2", &annotated(COST, "100"))
         .with(ALL_PODS, "web-3", &json!({"metadata": {"deletionTimestamp": ago(1)}}));
     let (json, text) = scene.explain("n2").await;
@@ -250,8 +256,8 @@ async fn a_ranked_node_is_explained_by_its_place_its_neighbours_and_what_goes_ne
 }
 
 #[tokio::test]
-async fn the_first_and_the_last_node_to_empty_have_one_neighbour() {
-    let scene = Scene::new();
+async fn first_and_last_nodes_have_one_neighbor() {
+    let scene = MockCluster::new();
     let (first, text) = scene.explain("n1").await;
     assert_eq!(
         (&first["rank"]["place"], first["rank"].get("before"), &first["rank"]["after"]["name"]),
@@ -266,7 +272,7 @@ async fn the_first_and_the_last_node_to_empty_have_one_neighbour() {
 }
 
 #[tokio::test]
-async fn why_a_node_is_not_to_be_emptied_is_told() {
+async fn protected_node_shows_reason() {
     let budget = |allowed: i32| {
         json!({"metadata": {"namespace": "ci", "name": "api", "creationTimestamp": ago(60)},
             "spec": {"selector": {"matchLabels": {"app": "api"}}}, "status": {"disruptionsAllowed": allowed}})
@@ -274,8 +280,8 @@ async fn why_a_node_is_not_to_be_emptied_is_told() {
     let never = json!({"apiVersion": "karpenter.sh/v1", "kind": "NodePool", "metadata": {"name": "default"},
         "spec": {"disruption": {"consolidateAfter": "Never"}}});
     let on = "deletionCost: {enabled: true}";
-    let node = |merge: &Value| Scene::new().with(NODES, "n2", merge);
-    let pod = |merge: &Value| Scene::new().with(ALL_PODS, "api-1", merge);
+    let node = |merge: &Value| MockCluster::new().with(NODES, "n2", merge);
+    let pod = |merge: &Value| MockCluster::new().with(ALL_PODS, "api-1", merge);
     let table = [
         (
             node(&annotated("karpenter.sh/do-not-disrupt", "true")),
@@ -288,8 +294,12 @@ async fn why_a_node_is_not_to_be_emptied_is_told() {
             "the node has the annotation cluster-autoscaler.kubernetes.io/scale-down-disabled",
         ),
         (node(&json!({"metadata": {"labels": {"node-role.kubernetes.io/control-plane": ""}}})), on, "control plane"),
-        (Scene::new().on_karpenter().and(POOLS, never), on, "consolidateAfter: Never"),
-        (Scene::new(), "deletionCost: {enabled: true, nodePools: [other]}", "pool is not listed in deletionCost.nodePools"),
+        (MockCluster::new().on_karpenter().and(POOLS, never), on, "consolidateAfter: Never"),
+        (
+            MockCluster::new(),
+            "deletionCost: {enabled: true, nodePools: [other]}",
+            "pool is not listed in deletionCost.nodePools",
+        ),
         (
             pod(&annotated("karpenter.sh/do-not-disrupt", "true")),
             on,
@@ -302,28 +312,28 @@ async fn why_a_node_is_not_to_be_emptied_is_told() {
         ),
         (pod(&annotated("cluster-autoscaler.kubernetes.io/safe-to-evict", "false")), on, "safe-to-evict: \"false\""),
         (pod(&json!({"metadata": {"ownerReferences": null}})), on, "no controller would recreate the pod"),
-        (Scene::new().and(BUDGETS, budget(0)), on, "PodDisruptionBudgets block the eviction of pod ci/api-1"),
+        (MockCluster::new().and(BUDGETS, budget(0)), on, "PodDisruptionBudgets block the eviction of pod ci/api-1"),
     ];
     for (scene, settings, words) in table {
-        let (json, text) = scene.explain_by(settings, "n2").await;
+        let (json, text) = scene.explain_with_config(settings, "n2").await;
         assert_eq!((&json["group"], json.get("rank"), json.get("pods")), (&json!("Protected"), None, None), "{words}");
         let because = json["because"].as_str().unwrap();
         assert!(because.contains(words), "{words:?} is not in {because:?}");
         assert!(text.contains("Group: Protected") && text.contains(because) && text.contains("Rank: none"), "{text}");
         assert!(!text.contains("would have to move to other nodes"), "{text}");
     }
-    let (json, _) = Scene::new().and(BUDGETS, budget(1)).explain("n2").await;
+    let (json, _) = MockCluster::new().and(BUDGETS, budget(1)).explain("n2").await;
     assert_eq!(json["group"], "Normal", "the budget allows the eviction");
 }
 
 #[tokio::test]
-async fn why_a_node_is_to_empty_sooner_is_told() {
+async fn draining_or_drifted_node_shows_reason() {
     let claim = |merge: &Value| {
         let claim = json!({"apiVersion": "karpenter.sh/v1", "kind": "NodeClaim", "metadata": {"name": "c3"},
             "status": {"nodeName": "n3"}});
-        Scene::new().on_karpenter().and(CLAIMS, merged(claim, merge))
+        MockCluster::new().on_karpenter().and(CLAIMS, merged(claim, merge))
     };
-    let node = |merge: &Value| Scene::new().with(NODES, "n3", merge);
+    let node = |merge: &Value| MockCluster::new().with(NODES, "n3", merge);
     let deleted = json!({"metadata": {"deletionTimestamp": ago(1)}});
     let drifted = json!({"status": {"conditions": [{"type": "Drifted", "status": "True"}]}});
     let table = [
@@ -348,8 +358,8 @@ async fn why_a_node_is_to_empty_sooner_is_told() {
 }
 
 #[tokio::test]
-async fn a_node_that_waits_for_a_rank_says_for_what() {
-    let (json, text) = Scene::new().explain_by("deletionCost: {enabled: true, maxNodes: 1}", "n2").await;
+async fn node_beyond_max_nodes_shows_reason() {
+    let (json, text) = MockCluster::new().explain_with_config("deletionCost: {enabled: true, maxNodes: 1}", "n2").await;
     assert_eq!((&json["group"], &json["pods"], json.get("rank")), (&json!("Normal"), &json!(3), None));
     let words = "it has no rank because only the first 1 nodes are ranked (deletionCost.maxNodes)";
     assert!(json["because"].as_str().unwrap().ends_with(words), "{json}");
@@ -357,18 +367,18 @@ async fn a_node_that_waits_for_a_rank_says_for_what() {
 }
 
 #[tokio::test]
-async fn why_the_pods_of_a_workload_get_no_values_is_told() {
+async fn workload_without_costs_shows_reason() {
     let ended = json!({"status": {"phase": "Succeeded"}});
-    let one = Scene::new().with(ALL_PODS, "api-2", &ended).with(ALL_PODS, "api-3", &ended);
+    let one = MockCluster::new().with(ALL_PODS, "api-2", &ended).with(ALL_PODS, "api-3", &ended);
     let api = |replicas: i32| one.clone().with(ALL_SETS, "api", &json!({"spec": {"replicas": replicas}}));
     let table = [
         (api(1), Some("the workload has at most one pod")),
         (api(0), Some("the workload has at most one pod")),
         (
-            Scene::new().with(ALL_PODS, "api-3", &annotated(COST, "-1")),
+            MockCluster::new().with(ALL_PODS, "api-3", &annotated(COST, "-1")),
             Some("another client set a negative deletion cost on pod api-3"),
         ),
-        (Scene::new().with(ALL_PODS, "api-3", &annotated(COST, "1")), None),
+        (MockCluster::new().with(ALL_PODS, "api-3", &annotated(COST, "1")), None),
     ];
     for (scene, words) in table {
         let (json, text) = scene.explain("n2").await;
@@ -388,11 +398,11 @@ async fn why_the_pods_of_a_workload_get_no_values_is_told() {
 }
 
 #[tokio::test]
-async fn that_another_controller_is_at_work_there_is_told() {
+async fn conflict_with_another_controller_is_reported() {
     let words = "paused because another controller sets deletion costs on these pods";
     let theirs = json!({"metadata": {"annotations": {COST: "7", MANAGED: json!({COST: "-9"}).to_string()}}});
     for (names, is_of_node) in [(["web-2", "web-3", "api-1"], true), (["api-1", "api-2", "api-3"], false)] {
-        let scene = Scene::new();
+        let scene = MockCluster::new();
         let (api, now) = (scene.api().await, Clock::wall());
         let config = testing::config("deletionCost: {enabled: true}");
         let mut seen = fetch::cluster(&api.client, &config, "belay-system", now).await.unwrap();
@@ -400,12 +410,12 @@ async fn that_another_controller_is_at_work_there_is_told() {
             let pod = scene.objects[ALL_PODS].iter().find(|pod| pod["metadata"]["name"] == name).unwrap();
             let pod = serde_json::from_value(merged(pod.clone(), &theirs)).unwrap();
             let now = now + SignedDuration::from_secs(seconds);
-            seen.cluster.put_pod(project::cost::pod(&pod, &LeftOut::default(), now), now);
+            seen.cluster.put_pod(project::cost::pod(&pod, &CostExclusions::default(), now), now);
         }
         let now = now + SignedDuration::from_secs(121);
         seen.cluster.reconcile(now);
         let report = node::explain(&seen, "n2", now).unwrap();
-        let (json, text) = told(&report);
+        let (json, text) = render(&report);
         assert_eq!((json["group"] == "Protected", json["because"] == words), (is_of_node, is_of_node), "{json}");
         let (api, web) = (&json["workloads"][0], &json["workloads"][1]);
         assert_eq!((api["withheld"] == words, web.get("withheld")), (!is_of_node, None), "{json}");
@@ -414,17 +424,17 @@ async fn that_another_controller_is_at_work_there_is_told() {
 }
 
 #[tokio::test]
-async fn values_that_are_to_go_constraints_and_open_orders_are_told() {
+async fn pending_removals_constraints_and_ties_are_reported() {
     let constraint = json!({"topologyKey": "topology.kubernetes.io/zone", "maxSkew": 2,
         "whenUnsatisfiable": "DoNotSchedule", "labelSelector": {"matchLabels": {"app": "web"}}});
     let spec = json!({"spec": {"replicas": 9, "template": {"spec": {"topologySpreadConstraints": [constraint]}}}});
-    let mut scene = Scene::new().with(ALL_SETS, "web", &spec);
+    let mut scene = MockCluster::new().with(ALL_SETS, "web", &spec);
     for at in 5..=9 {
         scene.pod(&format!("web-{at}"), "n1");
     }
     // The `web` pods on `n1` tie in the scale-down order.
     let ended = json!({"status": {"phase": "Succeeded"}});
-    scene = scene.with(ALL_SETS, "api", &json!({"spec": {"replicas": 1}})).with(ALL_PODS, "api-1", &ours("-7"));
+    scene = scene.with(ALL_SETS, "api", &json!({"spec": {"replicas": 1}})).with(ALL_PODS, "api-1", &belay_cost("-7"));
     scene = scene.with(ALL_PODS, "api-2", &ended).with(ALL_PODS, "api-3", &ended);
     let (json, text) = scene.explain("n2").await;
     let (api, web) = (&json["workloads"][0], &json["workloads"][1]);
@@ -438,7 +448,7 @@ async fn values_that_are_to_go_constraints_and_open_orders_are_told() {
 }
 
 #[tokio::test]
-async fn what_is_said_to_be_kept_level_is_what_removals_keep() {
+async fn only_applied_spread_constraints_are_reported() {
     let constraint = |key: &str, when: &str| {
         json!({"topologyKey": key, "maxSkew": 1, "whenUnsatisfiable": when,
         "labelSelector": {"matchLabels": {"app": "web"}}})
@@ -455,7 +465,7 @@ async fn what_is_said_to_be_kept_level_is_what_removals_keep() {
     ];
     for (settings, constraints, expected) in table {
         let spec = json!({"spec": {"template": {"spec": {"topologySpreadConstraints": constraints}}}});
-        let (json, text) = Scene::new().with(ALL_SETS, "web", &spec).explain_by(settings, "n1").await;
+        let (json, text) = MockCluster::new().with(ALL_SETS, "web", &spec).explain_with_config(settings, "n1").await;
         let told = json["workloads"][0]["spreadOver"].as_array().unwrap();
         assert_eq!(told.iter().map(|one| one.as_str().unwrap()).collect::<Vec<_>>(), Vec::from_iter(expected));
         assert_eq!(text.contains("kept balanced across"), expected.is_some(), "{text}");
@@ -463,9 +473,10 @@ async fn what_is_said_to_be_kept_level_is_what_removals_keep() {
 }
 
 #[tokio::test]
-async fn pods_that_ranks_give_no_value_have_no_workload_or_are_somebody_elses() {
-    let (json, text) =
-        Scene::new().explain_by("deletionCost: {enabled: true}\nevictionHold: {excludedNamespaces: [ci]}", "n2").await;
+async fn excluded_pods_and_busy_rule_costs_are_not_ranked() {
+    let (json, text) = MockCluster::new()
+        .explain_with_config("deletionCost: {enabled: true}\nevictionHold: {excludedNamespaces: [ci]}", "n2")
+        .await;
     assert_eq!((&json["workloads"], &json["pods"]), (&json!([]), &json!(3)), "excluded pods are still counted");
     assert!(text.contains("Workloads on this node: no ranked ReplicaSets"), "{text}");
     let rules = "
@@ -478,23 +489,23 @@ busyHints:
       states: [{state: Busy, when: 'true'}]
       hints: {deletionCost: true}
 ";
-    let (json, _) = Scene::new().with(ALL_PODS, "api-1", &ours("7")).explain_by(rules, "n2").await;
+    let (json, _) = MockCluster::new().with(ALL_PODS, "api-1", &belay_cost("7")).explain_with_config(rules, "n2").await;
     let next = json["workloads"][0]["next"].as_array().unwrap();
     assert!(next.iter().all(|next| next["owner"] == "Other" && next["aboutToBe"].is_null()), "{next:?}");
 }
 
 #[tokio::test]
-async fn while_costs_are_off_it_is_told_what_they_would_be() {
-    let (json, text) = Scene::new().explain_by("", "n2").await;
+async fn disabled_costs_are_previewed() {
+    let (json, text) = MockCluster::new().explain_with_config("", "n2").await;
     assert_eq!((&json["enabled"], &json["rank"]["place"]), (&json!(false), &json!(2)));
     let words = "Deletion costs are disabled (deletionCost.enabled). This shows what Belay would set.";
     assert!(text.contains(words), "{text}");
 }
 
 #[tokio::test]
-async fn what_of_a_cluster_could_not_be_read_is_said() {
+async fn node_report_lists_read_errors() {
     let denied = || Reply::Status(403, "User \"dev\" cannot");
-    let scene = Scene::new().on_karpenter().refusing(BUDGETS, denied()).refusing(CLAIMS, denied());
+    let scene = MockCluster::new().on_karpenter().refusing(BUDGETS, denied()).refusing(CLAIMS, denied());
     let (json, text) = scene.refusing(POOLS, denied()).explain("n2").await;
     let expected =
         ["PodDisruptionBudgets", "NodeClaims", "NodePools"].map(|what| format!("{what}: User \"dev\" cannot"));
@@ -505,7 +516,7 @@ async fn what_of_a_cluster_could_not_be_read_is_said() {
     }
     // These kinds are required.
     for (what, named) in [(NODES, "nodes"), (ALL_SETS, "ReplicaSets"), (ALL_PODS, "pods")] {
-        let api = Scene::new().refusing(what, denied()).api().await;
+        let api = MockCluster::new().refusing(what, denied()).api().await;
         let config = testing::config("");
         let error = fetch::cluster(&api.client, &config, "belay-system", Clock::wall()).await.map(|_| ()).unwrap_err();
         let words = format!("cannot read {named}: User \"dev\" cannot; request this permission");
@@ -514,8 +525,8 @@ async fn what_of_a_cluster_could_not_be_read_is_said() {
 }
 
 #[tokio::test]
-async fn of_a_node_that_is_not_there_nothing_is_said() {
-    let api = Scene::new().api().await;
+async fn missing_node_has_no_report() {
+    let api = MockCluster::new().api().await;
     let now = Clock::wall();
     let seen = fetch::cluster(&api.client, &testing::config(""), "belay-system", now).await.unwrap();
     assert!(seen.unread.is_empty(), "a cluster without Karpenter has no read errors: {:?}", seen.unread);

@@ -37,9 +37,9 @@ fn policy(handover: &str) -> (&'static str, Reply) {
 
 async fn explained(answers: &[(&'static str, Reply)]) -> Option<(Value, String)> {
     let api = cluster(answers).await;
-    let seen = fetch::workload(&api.client, &ruled(), "belay-system", "ci").await;
+    let seen = fetch::workload(&api.client, &config_with_rules(), "belay-system", "ci").await;
     let report = workload::explain(&seen, "ci", "web", Clock::wall())?;
-    Some(told(&report))
+    Some(render(&report))
 }
 
 fn three_pods() -> Vec<(&'static str, Reply)> {
@@ -48,7 +48,7 @@ fn three_pods() -> Vec<(&'static str, Reply)> {
 }
 
 #[tokio::test]
-async fn a_scaled_workload_is_explained_by_its_policy_its_autoscaler_and_each_pods_eviction() {
+async fn scale_workload_shows_policy_autoscaler_and_evictions() {
     let autoscaler = json!({"metadata": {"namespace": "ci", "name": "web-hpa", "uid": "a", "resourceVersion": "1"},
         "spec": {"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}, "minReplicas": 2,
             "maxReplicas": 9}});
@@ -64,13 +64,14 @@ async fn a_scaled_workload_is_explained_by_its_policy_its_autoscaler_and_each_po
     assert_eq!(conditions, ["Supported", "SurgingStrategy", "Protected"]);
     let held: Vec<_> = json["pods"].as_array().unwrap().iter().map(|pod| pod["eviction"]["held"].clone()).collect();
     assert_eq!(held, [true, true, true], "{text}");
-    for words in ["web (adds 1 by raising the minimum of HorizontalPodAutoscaler web-hpa, up to 9 replicas)", "held ("] {
+    for words in ["web (adds 1 by raising the minimum of HorizontalPodAutoscaler web-hpa, up to 9 replicas)", "held ("]
+    {
         assert!(text.contains(words), "{words}: {text}");
     }
 }
 
 #[tokio::test]
-async fn what_keeps_a_workload_from_being_protected_is_said_with_what_to_do() {
+async fn unprotected_workload_shows_reason_and_remedy() {
     let mut answers = three_pods();
     let (_, text) = explained(&answers).await.unwrap();
     assert!(text.contains("Not protected") && text.contains("allowed (NotProtected)"), "{text}");

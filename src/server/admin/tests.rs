@@ -27,7 +27,7 @@ async fn get(address: SocketAddr, path: &str) -> (String, String) {
 }
 
 #[tokio::test]
-async fn readiness_follows_its_conditions_and_names_each_that_is_not_met() {
+async fn readiness_lists_unmet_conditions() {
     let synced = Arc::new(AtomicBool::new(false));
     let cache: Condition = ("cache", {
         let synced = Arc::clone(&synced);
@@ -51,7 +51,7 @@ async fn readiness_follows_its_conditions_and_names_each_that_is_not_met() {
 }
 
 #[tokio::test]
-async fn a_condition_that_panics_is_not_ready_and_takes_nothing_else_down() {
+async fn panicking_condition_fails_only_readiness() {
     let broken: Condition = ("broken", Arc::new(|| panic!("a defect")));
     let (address, ..) = start(vec![broken]).await;
     assert!(get(address, "/readyz").await.0.starts_with("HTTP/1.1 500 "));
@@ -67,7 +67,7 @@ async fn metrics_are_served_as_openmetrics() {
 }
 
 #[tokio::test]
-async fn stopping_ends_it_though_a_connection_is_idle() {
+async fn server_stops_despite_idle_connection() {
     let (address, stop, serving) = start(Vec::new()).await;
     let mut idle = TcpStream::connect(address).await.unwrap();
     idle.write_all(b"GET /livez HTTP/1.1\r\nhost: belay\r\n\r\n").await.unwrap();

@@ -26,7 +26,7 @@ pub(super) fn start(
     }
     let planner = Planner::new(config.clone());
     let lead = Arc::clone(&shared.leadership);
-    let cache = planner.clone().keep_cache(watches.clone(), namespace.to_owned(), lead, terminate.clone());
+    let cache = planner.clone().maintain_cache(watches.clone(), namespace.to_owned(), lead, terminate.clone());
     let mut started = vec![tasks.spawn("the planner's cache", cache)];
 
     let busy_pods = BusyPods { index: shared.index.clone(), health: rule_health.clone() };
@@ -37,12 +37,12 @@ pub(super) fn start(
             client: shared.client.clone(),
             applier: Arc::clone(&shared.applier),
             owner,
-            told: parking_lot::Mutex::default(),
+            reported_blockers: parking_lot::Mutex::default(),
         },
         config: config.clone(),
         leadership: Arc::clone(&shared.leadership),
         metrics: Arc::clone(&shared.metrics),
-        winner: parking_lot::Mutex::default(),
+        last_command_nodes: parking_lot::Mutex::default(),
     };
     started.push(tasks.spawn("plans", plans.run(terminate.clone())));
     let execute = execute::Controller::new(shared.clone(), planner.clone(), config, busy_pods);

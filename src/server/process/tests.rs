@@ -3,7 +3,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use super::*;
 
 #[test]
-fn a_server_is_ready_without_what_cannot_be_seen_but_not_without_what_is_only_late() {
+fn readiness_ignores_permanent_failure_of_optional_cache() {
     let health = || Health::new("objects", Gauge::default());
     let (cache, governing, late, denied) = (health(), health(), health(), health());
     let asked = vec![vec![late.clone()], vec![denied.clone()]];
@@ -13,15 +13,15 @@ fn a_server_is_ready_without_what_cannot_be_seen_but_not_without_what_is_only_la
     let missing = || conditions.iter().filter(|(_, condition)| condition().is_err()).count();
     assert_eq!(missing(), 4);
     for health in [&cache, &governing, &late, &denied] {
-        health.note("connection refused", false);
+        health.report_error("connection refused", false);
     }
     assert_eq!(missing(), 4, "transient errors block readiness");
     for health in [&cache, &governing, &denied] {
-        health.note("missing right", true);
+        health.report_error("missing right", true);
     }
     assert_eq!(missing(), 3, "only the permanent failure of one rule's input is ignored");
     for health in [&cache, &governing, &late] {
-        health.absent();
+        health.mark_absent();
     }
     assert_eq!(missing(), 0);
     terminate.cancel();

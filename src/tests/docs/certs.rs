@@ -5,7 +5,7 @@ use std::time::Duration;
 use belay_api::config::CertsMode;
 use belay_cluster::watch::mounted;
 use jiff::SignedDuration;
-use webhook_certs::{given, leaf, plan};
+use webhook_certs::{external, leaf, plan};
 
 use super::{assert_documented, read};
 
@@ -30,7 +30,7 @@ fn durations_match_constants() {
     let page = read(PAGE).split_whitespace().collect::<Vec<_>>().join(" ");
     for (phrase, matches_constant) in [
         ("every 10 seconds", mounted::POLL == Duration::from_secs(10)),
-        ("for 10 more minutes", given::KEEP == SignedDuration::from_mins(10)),
+        ("for 10 more minutes", external::CA_GRACE_PERIOD == SignedDuration::from_mins(10)),
         ("for 2 minutes", plan::SETTLE == SignedDuration::from_mins(2)),
         ("valid for 7 days", leaf::LEAF_LIFETIME == SignedDuration::from_hours(7 * 24)),
     ] {

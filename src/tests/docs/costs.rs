@@ -4,7 +4,7 @@ use std::iter::successors;
 
 use belay_core::node_pool;
 use belay_decide::cost::view::LOWEST_PRIORITY;
-use belay_decide::cost::{BOUND, COST_ANNOTATION, Group};
+use belay_decide::cost::{COST_ANNOTATION, Group, MAX_COST_MAGNITUDE};
 
 use super::{assert_documented, read};
 
@@ -62,7 +62,7 @@ fn every_node_group_is_documented() {
 fn ranking_page_matches_the_constants() {
     assert_source_contains(ENCODING_SOURCE, "const TALL: i32 = BOUND - (1 << 17);");
     assert_source_contains(ORDER_SOURCE, "1 + pods / 8");
-    let tiers = (i64::from(BOUND) - (1 << 17)) / constant(ENCODING_SOURCE, "RANKS") - 1;
+    let tiers = (i64::from(MAX_COST_MAGNITUDE) - (1 << 17)) / constant(ENCODING_SOURCE, "RANKS") - 1;
     let read_timeout_millis = constant("crates/cluster/src/live/pods.rs", "READ_TIMEOUT");
     let phrases = [
         "a tolerance of one pod, plus one for every eight pods".to_owned(),
@@ -83,7 +83,7 @@ fn annotations_page_matches_the_constants() {
     assert_source_contains(OWNERSHIP_SOURCE, "REMOVED_WITHIN: SignedDuration = SignedDuration::from_hours(1);");
     let ranks = constant(ENCODING_SOURCE, "RANKS");
     let phrases = [
-        format!("within ±{BOUND} (2^20)"),
+        format!("within ±{MAX_COST_MAGNITUDE} (2^20)"),
         format!("priority below {LOWEST_PRIORITY}"),
         format!("between -{ranks} and 0"),
         format!("`rank - tier * {ranks}`"),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::{assert_served, prometheus, read_page};
+use super::{assert_metrics_exist, prometheus, read_page};
 use crate::chart::{self, Objects};
 
 const RUNBOOKS: &str = "operations/runbooks.md";
@@ -26,16 +26,16 @@ pub(super) fn name(alert: &Value) -> &str {
 }
 
 #[test]
-fn prometheus_accepts_every_alert_and_each_asks_for_what_is_served() {
+fn alerts_parse_and_use_existing_metrics() {
     let answer = prometheus(&rules(&json!({})), &[], &[]);
     assert_eq!(answer.wrong, [] as [String; 0]);
-    assert_served(&answer.asked);
+    assert_metrics_exist(&answer.asked);
     let metrics: BTreeSet<&str> = answer.asked.iter().flatten().map(|selector| selector.metric.as_str()).collect();
     assert!(metrics.len() > 15, "{metrics:?}");
 }
 
 #[test]
-fn every_alert_says_what_is_wrong_how_bad_it_is_and_where_to_read_on() {
+fn alerts_have_a_severity_description_and_runbook_url() {
     for alert in alerts(&rules(&json!({}))) {
         let severity = alert["labels"]["severity"].as_str().expect("a severity");
         assert!(["critical", "warning", "info"].contains(&severity), "{alert}");
@@ -56,7 +56,7 @@ fn runbooks() -> Vec<(String, String)> {
 }
 
 #[test]
-fn every_alert_has_a_runbook_and_the_other_way_round() {
+fn alerts_and_runbooks_match() {
     let rules = alerts(&rules(&json!({})));
     let alerts: Vec<&str> = rules.iter().map(name).collect();
     let runbooks = runbooks();
@@ -70,7 +70,7 @@ fn every_alert_has_a_runbook_and_the_other_way_round() {
 }
 
 #[test]
-fn the_table_of_alerts_shows_what_the_rules_say() {
+fn alert_table_matches_the_rules() {
     let page = read_page(RUNBOOKS);
     for alert in alerts(&rules(&json!({}))) {
         let name = name(&alert);
@@ -84,7 +84,7 @@ fn the_table_of_alerts_shows_what_the_rules_say() {
 }
 
 #[test]
-fn the_command_of_the_page_prints_a_rule_file_of_the_release() {
+fn documented_command_prints_the_rule_file() {
     let page = read_page("operations/monitoring.md");
     let command = page.lines().find_map(|line| line.strip_prefix("helm template belay charts/belay "));
     let (arguments, rest) = command.and_then(|line| line.split_once(" | ")).expect("the page has the command");
@@ -99,7 +99,7 @@ fn the_command_of_the_page_prints_a_rule_file_of_the_release() {
 }
 
 #[test]
-fn single_alerts_can_be_left_out_and_changed() {
+fn alerts_can_be_disabled_and_overridden() {
     let all = alerts(&rules(&json!({})));
     let changed = alerts(&rules(&json!({
         "disabled": ["BelayHintConflict"],
@@ -117,7 +117,7 @@ fn single_alerts_can_be_left_out_and_changed() {
 }
 
 #[test]
-fn where_nobody_probes_no_alert_is_about_probes() {
+fn probe_alerts_are_omitted_without_the_self_probe() {
     let names = |values: &Value| -> Vec<String> {
         let mut values = values.clone();
         values["prometheusRule"]["enabled"] = json!(true);
@@ -134,7 +134,7 @@ fn where_nobody_probes_no_alert_is_about_probes() {
 }
 
 #[test]
-fn alerts_are_about_the_own_release() {
+fn alerts_select_the_release_namespace() {
     let answer = prometheus(&rules(&json!({})), &[], &[]);
     for selector in answer.asked.iter().flatten().filter(|selector| selector.metric.starts_with("belay_")) {
         assert!(selector.labels.iter().any(|label| label == "namespace"), "{}", selector.metric);

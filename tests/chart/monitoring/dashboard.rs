@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::{assert_served, family, prometheus, served};
+use super::{assert_metrics_exist, exported_metrics, family, prometheus};
 use crate::chart::{self, Objects};
 
 /// A built-in Grafana variable that appears outside strings, and a value to substitute so that expressions parse.
@@ -28,13 +28,13 @@ fn expressions(panel: &Value) -> Vec<String> {
 }
 
 #[test]
-fn every_expression_parses_and_asks_for_what_is_served() {
+fn expressions_parse_and_cover_every_metric() {
     let dashboard = dashboard();
     let expressions: Vec<String> = panels(&dashboard).into_iter().flat_map(expressions).collect();
     assert!(expressions.len() > 40, "only {} expressions were found", expressions.len());
     let answer = prometheus(&json!({ "groups": [] }), &expressions, &[]);
     assert_eq!(answer.wrong, [] as [String; 0]);
-    assert_served(&answer.asked);
+    assert_metrics_exist(&answer.asked);
 
     // One dashboard serves all Helm releases, so every selector must filter by the dashboard variables.
     for (expression, selectors) in expressions.iter().zip(&answer.asked) {
@@ -47,12 +47,13 @@ fn every_expression_parses_and_asks_for_what_is_served() {
     let shown: BTreeSet<&str> = answer.asked.iter().flatten().map(|one| family(&one.metric).0).collect();
     let all = answer.asked.iter().flatten().map(|one| one.metric.as_str());
     let shown: BTreeSet<&str> = all.chain(shown).collect();
-    let missing: Vec<String> = served().into_keys().filter(|metric| !shown.contains(metric.as_str())).collect();
+    let missing: Vec<String> =
+        exported_metrics().into_keys().filter(|metric| !shown.contains(metric.as_str())).collect();
     assert_eq!(missing, [] as [String; 0], "metrics that no panel shows");
 }
 
 #[test]
-fn what_the_api_servers_count_shows_from_its_first_step_on() {
+fn api_server_panels_show_the_first_increment() {
     let dashboard = dashboard();
     for (title, metric) in [
         ("Failed open", "apiserver_admission_webhook_fail_open_count"),
@@ -76,7 +77,7 @@ fn what_the_api_servers_count_shows_from_its_first_step_on() {
 }
 
 #[test]
-fn panels_are_whole_and_do_not_overlap() {
+fn panels_are_complete_and_do_not_overlap() {
     let dashboard = dashboard();
     let mut taken = BTreeSet::new();
     let mut numbers = BTreeSet::new();
@@ -104,7 +105,7 @@ fn panels_are_whole_and_do_not_overlap() {
 }
 
 #[test]
-fn grafana_finds_the_dashboard_as_it_is() {
+fn config_map_has_sidecar_label_and_unchanged_dashboard() {
     let values = json!({ "dashboard": { "enabled": true, "annotations": { "grafana_folder": "Platform" } } });
     let objects = Objects::render(&values);
     let map = objects.get("ConfigMap", "belay-dashboard");

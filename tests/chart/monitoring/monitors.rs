@@ -10,7 +10,7 @@ fn selects(selector: &Value, labels: &Value) -> bool {
 }
 
 #[test]
-fn the_service_monitor_finds_its_service_and_that_both_components() {
+fn service_monitor_scrapes_both_components() {
     let objects = Objects::render(&json!({ "serviceMonitor": { "enabled": true, "labels": { "release": "p" } } }));
     let monitor = objects.get("ServiceMonitor", "belay");
     assert_eq!(monitor["metadata"]["labels"]["release"], "p");
@@ -35,7 +35,7 @@ fn the_service_monitor_finds_its_service_and_that_both_components() {
 }
 
 #[test]
-fn without_a_monitor_there_is_no_service_for_it() {
+fn metrics_service_exists_only_with_service_monitor() {
     for values in [json!({}), json!({ "podMonitor": { "enabled": true } })] {
         let objects = Objects::render(&values);
         let names: Vec<&Value> = objects.of_kind("Service").map(|service| &service["metadata"]["name"]).collect();
@@ -44,7 +44,7 @@ fn without_a_monitor_there_is_no_service_for_it() {
 }
 
 #[test]
-fn both_monitors_scrape_the_same_in_the_same_way() {
+fn both_monitors_use_the_same_scrape_settings() {
     let monitor = |name: &str, kind: &str| {
         let objects = Objects::render(&json!({ name: { "enabled": true, "interval": "1m", "scrapeTimeout": "20s" } }));
         objects.get(kind, "belay")["spec"].clone()

@@ -29,11 +29,11 @@ const OTHER_API_SERVER: &str = r#"job="apiserver",instance="10.0.0.2:6443","#;
 /// Formats a series of Belay or the API server. `values` uses promtool's notation.
 fn series(metric: &str, labels: &str, values: &str) -> String {
     let target = if metric.starts_with("apiserver_") { API_SERVER } else { RELEASE };
-    of(target, metric, labels, values)
+    target_series(target, metric, labels, values)
 }
 
 /// Formats a series with the given target labels.
-fn of(target: &str, metric: &str, labels: &str, values: &str) -> String {
+fn target_series(target: &str, metric: &str, labels: &str, values: &str) -> String {
     format!("{metric}{{{target}{labels}}} {values}")
 }
 
@@ -41,7 +41,7 @@ fn of(target: &str, metric: &str, labels: &str, values: &str) -> String {
 fn healthy() -> Vec<String> {
     let leader = |pod: &str, leads: u8| series("belay_leader", &format!("pod=\"{pod}\""), &format!("{leads}x130"));
     let mut all = vec![leader("controller-1", 1), leader("controller-2", 0), leader("webhook-1", 0)];
-    all.push(of(API_SERVER, "up", "", "1x130"));
+    all.push(target_series(API_SERVER, "up", "", "1x130"));
     let week = 7 * 24 * 3600;
     for (metric, labels, values) in [
         ("up", r#"pod="controller-1""#, "1x130"),
@@ -139,9 +139,9 @@ fn counters() -> Vec<Firing> {
         Firing {
             alert: "BelayFailedOpen",
             series: vec![
-                of(API_SERVER, "up", "", "1x130"),
-                of(OTHER_API_SERVER, "up", "", "_x125 1x5"),
-                of(OTHER_API_SERVER, open, evictions, first),
+                target_series(API_SERVER, "up", "", "1x130"),
+                target_series(OTHER_API_SERVER, "up", "", "_x125 1x5"),
+                target_series(OTHER_API_SERVER, open, evictions, first),
             ],
             says: &["for 2 evictions"],
         },
@@ -263,7 +263,7 @@ fn gauges() -> Vec<Firing> {
 }
 
 #[test]
-fn each_alert_fires_when_it_is_meant_to_and_no_other_one_with_it() {
+fn each_scene_fires_only_its_alert() {
     let cases: Vec<Firing> = counters().into_iter().chain(gauges()).collect();
     let rules = rules(&json!({}));
     let scenes: Vec<Value> = cases.iter().map(|case| scene(&case.series)).collect();
@@ -286,7 +286,7 @@ fn each_alert_fires_when_it_is_meant_to_and_no_other_one_with_it() {
 
 /// Runs each scene alongside a healthy cluster, distinguished by the `cluster` label.
 #[test]
-fn clusters_under_one_prometheus_are_kept_apart() {
+fn group_by_separates_clusters() {
     let of_cluster = |cluster: &str, series: &[String]| -> Vec<String> {
         series.iter().map(|one| one.replacen('{', &format!("{{cluster=\"{cluster}\","), 1)).collect()
     };
@@ -318,14 +318,14 @@ fn clusters_under_one_prometheus_are_kept_apart() {
 }
 
 /// Returns scenes in which an unchanged counter reappears after a gap in scraping.
-fn unseen() -> Vec<(&'static str, Vec<String>)> {
+fn scrape_gaps() -> Vec<(&'static str, Vec<String>)> {
     let open = "apiserver_admission_webhook_fail_open_count";
     let rejected = "apiserver_admission_webhook_rejection_count";
     vec![
         (
             "calls that failed before a Prometheus outage",
             vec![
-                of(API_SERVER, "up", "", "1x90 _x25 1x14"),
+                target_series(API_SERVER, "up", "", "1x90 _x25 1x14"),
                 series(open, r#"name="eviction.hold.belay.dev""#, "7x90 _x25 7x14"),
                 series(
                     rejected,
@@ -337,15 +337,15 @@ fn unseen() -> Vec<(&'static str, Vec<String>)> {
         (
             "calls that failed before one of the API servers could not be scraped",
             vec![
-                of(API_SERVER, "up", "", "1x130"),
-                of(OTHER_API_SERVER, "up", "", "1x90 0x25 1x14"),
-                of(OTHER_API_SERVER, open, r#"name="eviction.hold.belay.dev""#, "7x90 _x25 7x14"),
+                target_series(API_SERVER, "up", "", "1x130"),
+                target_series(OTHER_API_SERVER, "up", "", "1x90 0x25 1x14"),
+                target_series(OTHER_API_SERVER, open, r#"name="eviction.hold.belay.dev""#, "7x90 _x25 7x14"),
             ],
         ),
         (
             "unchecked evictions before a Prometheus outage",
             vec![
-                of(RELEASE, "up", r#"pod="webhook-1""#, "1x90 _x25 1x14"),
+                target_series(RELEASE, "up", r#"pod="webhook-1""#, "1x90 _x25 1x14"),
                 series("belay_eviction_reviews_total", r#"pod="webhook-1",reason="NotSynced""#, "3x90 _x25 3x14"),
             ],
         ),
@@ -353,7 +353,7 @@ fn unseen() -> Vec<(&'static str, Vec<String>)> {
 }
 
 #[test]
-fn nothing_fires_on_what_is_no_trouble() {
+fn no_alert_fires_on_harmless_scenes() {
     let one = |metric: &str, labels: &str, values: &str| vec![series(metric, labels, values)];
     let renewed = |leaf: (i64, i64), authority: (i64, i64)| {
         [certificate("Leaf", leaf.0, leaf.1), certificate("Authority", authority.0, authority.1)].concat()
@@ -414,7 +414,7 @@ fn nothing_fires_on_what_is_no_trouble() {
             one("belay_deletion_cost_stood_down", r#"pod="controller-1",kind="Node""#, "0x110 3x20"),
         ),
     ];
-    quiet.extend(unseen());
+    quiet.extend(scrape_gaps());
     let mut scenes: Vec<Value> = quiet.iter().map(|(_, series)| scene(series)).collect();
     // Every failure in another Helm release must not fire this release's alerts.
     let elsewhere = counters().into_iter().chain(gauges()).flat_map(|case| case.series);

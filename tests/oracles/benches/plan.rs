@@ -23,7 +23,7 @@ const PODS_PER_NODE: usize = 10;
 const LARGE: usize = 100;
 
 /// Limited to keep the benchmark short.
-const TIMES: usize = 9;
+const REPETITIONS: usize = 9;
 
 /// Returns the median planning time in milliseconds, and the number of node sets simulated.
 fn time(cluster: &Cluster, search: Search, times: usize) -> (f64, usize) {
@@ -46,7 +46,7 @@ fn time(cluster: &Cluster, search: Search, times: usize) -> (f64, usize) {
 const FILE: &str = "BELAY_BENCH_CLUSTER";
 
 /// Returns this process's peak resident memory, in MiB.
-fn most_memory() -> f64 {
+fn peak_memory() -> f64 {
     let status = std::fs::read_to_string("/proc/self/status").expect("the process status is readable");
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("the status has VmHWM");
     line.trim().trim_end_matches(" kB").parse::<f64>().expect("a number") / 1024.0
@@ -56,10 +56,10 @@ fn most_memory() -> f64 {
 fn from_file(file: &std::path::Path) -> (f64, usize, f64) {
     let read = belay_snapshot::Cluster::read(&[file.to_owned().into()]).expect("the generated file is valid");
     let mut builder = planned::builder(&grid(1, 1, 1));
-    read.give(&mut |object| builder.take(object)).expect("the objects were already parsed once");
+    read.for_each_object(&mut |object| builder.add_object(object)).expect("the objects were already parsed once");
     let cluster = builder.finish(grid(1, 1, 1).now.parse().expect("a time"), Options::default());
     let (took, sets) = time(&cluster, Search::Full, 1);
-    (took, sets, most_memory())
+    (took, sets, peak_memory())
 }
 
 /// Runs [`from_file`] on a large cluster in a child process.
@@ -74,8 +74,8 @@ fn from_large_file() -> (f64, usize, f64) {
 }
 
 /// Returns Karpenter's decision time in milliseconds.
-fn theirs(karpenter: &mut Karpenter, snapshot: &Snapshot) -> f64 {
-    let theirs = karpenter.measure(snapshot, if snapshot.of("Node").count() > LARGE { 1 } else { 3 });
+fn karpenter_millis(karpenter: &mut Karpenter, snapshot: &Snapshot) -> f64 {
+    let theirs = karpenter.measure(snapshot, if snapshot.of_kind("Node").count() > LARGE { 1 } else { 3 });
     // Karpenter tries single-node consolidation only if multi-node consolidation finds nothing.
     let is_multi = theirs.command.is_some_and(|command| command.method == "multi");
     millis(if is_multi { theirs.multi } else { theirs.multi + theirs.single })
@@ -96,10 +96,10 @@ fn main() {
         for pools in POOLS {
             let snapshot = grid(nodes, PODS_PER_NODE, pools);
             let cluster = planned::cluster(&snapshot);
-            let (ours, _) = time(&cluster, Search::Prefixes, TIMES);
-            both.push((ours, theirs(&mut karpenter, &snapshot)));
+            let (ours, _) = time(&cluster, Search::Prefixes, REPETITIONS);
+            both.push((ours, karpenter_millis(&mut karpenter, &snapshot)));
             if (nodes, pools) == (500, 9) {
-                let (took, sets) = time(&cluster, Search::Full, TIMES);
+                let (took, sets) = time(&cluster, Search::Full, REPETITIONS);
                 let what = format!("plan {nodes} nodes in {pools} pools, all {sets} sets, on one core");
                 table.at_most(&what, took, 1_000.0, "ms");
                 table.at_most("… per simulation", took / sets as f64, 1.0, "ms");

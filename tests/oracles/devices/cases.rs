@@ -4,7 +4,7 @@
 //! access together with shared counters, and pools for which one node's ResourceSlices disagree with the whole pool.
 
 use belay_simulate::devices::Features;
-use belay_testing::chance::Chance;
+use belay_testing::chance::SeededRng;
 use serde_json::{Value, json};
 
 const DRIVERS: [&str; 2] = ["gpu.example.com", "nic.example.com"];
@@ -35,7 +35,7 @@ const ATTRIBUTES: [&str; 7] = [
 /// A generator for one cluster. Features are enabled per cluster, so that simple clusters with few rejections also occur.
 #[expect(clippy::struct_excessive_bools, reason = "each flag is drawn independently")]
 struct Generator<'a> {
-    chance: &'a mut Chance,
+    chance: &'a mut SeededRng,
     nodes: usize,
     counters: bool,
     shares: bool,
@@ -48,7 +48,7 @@ struct Generator<'a> {
     held: Vec<Value>,
 }
 
-pub(crate) fn case(chance: &mut Chance) -> Value {
+pub(crate) fn case(chance: &mut SeededRng) -> Value {
     let are_all_on = chance.one_in(2);
     let gates: serde_json::Map<_, _> =
         Features::GATES.iter().map(|gate| ((*gate).to_owned(), (are_all_on || !chance.one_in(4)).into())).collect();
@@ -93,8 +93,8 @@ impl Generator<'_> {
     }
 
     /// Sets the nodes from which a ResourceSlice or a device is accessible.
-    fn place(&mut self, object: &mut Value, node: usize) {
-        let (key, operator, values) = self.chance.of(&[
+    fn set_node_selection(&mut self, object: &mut Value, node: usize) {
+        let (key, operator, values) = self.chance.choose(&[
             ("rack", "In", &["0"][..]),
             ("rack", "NotIn", &["0"]),
             ("rack", "Exists", &[]),
@@ -122,7 +122,7 @@ impl Generator<'_> {
         let name = format!("pool-{}", if is_namesake { 7 } else { (number * 3 + 7) % 10 });
         let has_counters = self.counters && !self.chance.one_in(4);
         let (mut of_pool, mut devices) = (json!({}), 0);
-        self.place(&mut of_pool, number);
+        self.set_node_selection(&mut of_pool, number);
         let is_spread = self.chance.one_in(5);
         let mut specs = self.several(1, 2, |generator, slice| {
             let mut spec = if is_spread { json!({}) } else { of_pool.clone() };
@@ -130,16 +130,16 @@ impl Generator<'_> {
             if is_per_device {
                 spec["perDeviceNodeSelection"] = true.into();
             } else if is_spread {
-                generator.place(&mut spec, number + slice);
+                generator.set_node_selection(&mut spec, number + slice);
             }
             let (least, most) = if generator.is_large { (14, 18) } else { (1, 5) };
             spec["devices"] = generator
                 .several(least, most, |generator, place| {
                     let mut device = generator.device(devices, has_counters);
                     if is_per_device {
-                        generator.place(&mut device, place);
+                        generator.set_node_selection(&mut device, place);
                     }
-                    generator.hold(driver, &name, &device);
+                    generator.preallocate(driver, &name, &device);
                     devices += 1;
                     device
                 })
@@ -148,7 +148,7 @@ impl Generator<'_> {
         });
         if has_counters {
             let sets = [0, 1].map(|set| json!({"name": format!("set-{set}"), "counters": {
-                "cores": {"value": self.chance.of(&["2", "4", "7"])}, "memory": {"value": self.chance.of(&["4Gi", "8Gi"])}}}));
+                "cores": {"value": self.chance.choose(&["2", "4", "7"])}, "memory": {"value": self.chance.choose(&["4Gi", "8Gi"])}}}));
             specs.push(of_pool.clone());
             specs.last_mut().expect("a spec was just pushed")["sharedCounters"] = json!(sets);
         }
@@ -185,12 +185,12 @@ impl Generator<'_> {
             "name": format!("device-{index}"),
             "attributes": {
                 "index": {"int": index},
-                "model": {"string": chance.of(&["a", "a", "b", "c"])},
-                "firmware": {"version": chance.of(&["1.0.0", "1.2.0", "1.2.0+b"])},
-                "example.com/mixed": chance.of(&[&json!({"int": 1}), &json!({"string": "1"}), &json!({"bool": true})]),
+                "model": {"string": chance.choose(&["a", "a", "b", "c"])},
+                "firmware": {"version": chance.choose(&["1.0.0", "1.2.0", "1.2.0+b"])},
+                "example.com/mixed": chance.choose(&[&json!({"int": 1}), &json!({"string": "1"}), &json!({"bool": true})]),
                 "example.com/lanes": {"int": chance.below(3)},
             },
-            "capacity": {"memory": {"value": chance.of(&["4", "8", "16"])}},
+            "capacity": {"memory": {"value": chance.choose(&["4", "8", "16"])}},
         });
         if !chance.one_in(10) {
             device["attributes"]["example.com/numa"] = json!({"int": chance.below(2)});
@@ -201,7 +201,7 @@ impl Generator<'_> {
         if has_counters && !chance.one_in(6) {
             let first = chance.below(2);
             let sets = (first..=first + usize::from(chance.one_in(5))).map(|set| json!({"counterSet": format!("set-{}", set % 2), "counters": {
-                "cores": {"value": chance.of(&["1", "1", "2"])}, "memory": {"value": chance.of(&["1Gi", "1Gi", "4Gi"])}}}));
+                "cores": {"value": chance.choose(&["1", "1", "2"])}, "memory": {"value": chance.choose(&["1Gi", "1Gi", "4Gi"])}}}));
             device["consumesCounters"] = sets.collect();
         }
         if self.shares && chance.one_in(2) {
@@ -237,20 +237,20 @@ impl Generator<'_> {
     }
 
     /// Allocates some devices to existing ResourceClaims, and a few to more than one.
-    fn hold(&mut self, driver: &str, pool: &str, device: &Value) {
+    fn preallocate(&mut self, driver: &str, pool: &str, device: &Value) {
         while self.chance.one_in(8) {
             let mut result = json!({"request": "old", "driver": driver, "pool": pool, "device": device["name"], "adminAccess": self.chance.one_in(4)});
             if self.shares && self.chance.one_in(if device["allowMultipleAllocations"] == true { 1 } else { 4 }) {
                 result["shareID"] = self.chance.uid().into();
-                result["consumedCapacity"] = json!({"memory": self.chance.of(&["1", "3"])});
+                result["consumedCapacity"] = json!({"memory": self.chance.choose(&["1", "3"])});
             }
             self.held.push(json!({"devices": {"results": [result]}}));
         }
     }
 
     fn taint(&mut self) -> Value {
-        let effect = self.chance.of(&["NoSchedule", "NoExecute", "None"]);
-        json!({"key": self.chance.of(&["hot", "old"]), "value": self.chance.of(&["", "very"]), "effect": effect})
+        let effect = self.chance.choose(&["NoSchedule", "NoExecute", "None"]);
+        json!({"key": self.chance.choose(&["hot", "old"]), "value": self.chance.choose(&["", "very"]), "effect": effect})
     }
 
     fn rule(&mut self) -> Value {
@@ -268,13 +268,13 @@ impl Generator<'_> {
     fn pod(&mut self) -> Value {
         let first = self.chance.below(self.nodes);
         let nodes: Vec<_> = (0..self.nodes).map(|node| (first + node) % self.nodes).collect();
-        let most = if self.is_large { 1 } else { self.chance.of(&[1, 1, 2, 4]) };
+        let most = if self.is_large { 1 } else { self.chance.choose(&[1, 1, 2, 4]) };
         json!({"nodes": nodes, "claims": self.several(1, most, |generator, _| generator.claim())})
     }
 
     fn claim(&mut self) -> Value {
         let mut names = Vec::new();
-        let most = self.chance.of(&[1, 2, 3]);
+        let most = self.chance.choose(&[1, 2, 3]);
         let requests = self.several(1, most, |generator, place| {
             let name = format!("request-{place}");
             names.push(name.clone());
@@ -293,11 +293,11 @@ impl Generator<'_> {
             }
             json!({"name": name, "exactly": request})
         });
-        let most = if self.is_large { 0 } else { self.chance.of(&[0, 1, 2]) };
+        let most = if self.is_large { 0 } else { self.chance.choose(&[0, 1, 2]) };
         let constraints = self.several(0, most, |generator, _| {
             let is_for_all = generator.chance.one_in(2);
             let requests: Vec<_> = names.iter().filter(|_| !is_for_all && !generator.chance.one_in(3)).collect();
-            json!({"requests": requests, generator.chance.of(&["matchAttribute", "distinctAttribute"]): generator.chance.of(&ATTRIBUTES)})
+            json!({"requests": requests, generator.chance.choose(&["matchAttribute", "distinctAttribute"]): generator.chance.choose(&ATTRIBUTES)})
         });
         json!({"spec": {"devices": {"requests": requests, "constraints": constraints}}})
     }
@@ -306,35 +306,35 @@ impl Generator<'_> {
         let class = if self.chance.one_in(200) {
             "missing"
         } else {
-            self.chance.of(&["gpu", "gpu", "any", "any", "any", "nic"])
+            self.chance.choose(&["gpu", "gpu", "any", "any", "any", "nic"])
         };
         let mut request = json!({"deviceClassName": class, "allocationMode": "All"});
         if !self.chance.one_in(if self.is_large { 2 } else { 12 }) {
             request["allocationMode"] = "ExactCount".into();
             // Upstream tries every combination for an unsatisfiable count, so the only large count is over the limit of 32.
             request["count"] =
-                self.chance.of(if self.is_large { &[1, 1, 2, 33] } else { &[1, 1, 1, 1, 2, 2, 3] }).into();
+                self.chance.choose(if self.is_large { &[1, 1, 2, 33] } else { &[1, 1, 1, 1, 2, 2, 3] }).into();
         }
         if self.chance.one_in(3) {
             let one = |generator: &mut Self, _| {
-                selector(if generator.chance.one_in(15) { FAILING } else { generator.chance.of(&SELECTORS) })
+                selector(if generator.chance.one_in(15) { FAILING } else { generator.chance.choose(&SELECTORS) })
             };
             request["selectors"] = self.several(1, 2, one).into();
         }
         if self.shares && !self.chance.one_in(3) {
-            let name = self.chance.of(&["memory", "memory", "memory", "memory", "memory", "links"]);
-            request["capacity"] = json!({"requests": {name: self.chance.of(&["1", "1", "1200m", "2", "3", "5"])}});
+            let name = self.chance.choose(&["memory", "memory", "memory", "memory", "memory", "links"]);
+            request["capacity"] = json!({"requests": {name: self.chance.choose(&["1", "1", "1200m", "2", "3", "5"])}});
         }
         if self.taints && self.chance.one_in(2) {
             let toleration = |generator: &mut Self, _| {
                 let chance = &mut *generator.chance;
-                let (key, operator, value) = chance.of(&[
+                let (key, operator, value) = chance.choose(&[
                     ("", "Exists", ""),
                     ("hot", "Exists", ""),
                     ("hot", "Equal", "very"),
                     ("old", "Equal", ""),
                 ]);
-                json!({"key": key, "operator": operator, "value": value, "effect": chance.of(&["", "NoSchedule", "NoExecute"])})
+                json!({"key": key, "operator": operator, "value": value, "effect": chance.choose(&["", "NoSchedule", "NoExecute"])})
             };
             request["tolerations"] = self.several(1, 2, toleration).into();
         }

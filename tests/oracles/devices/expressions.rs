@@ -57,7 +57,7 @@ fn slice() -> Value {
 
 /// Evaluates with Belay, in the format of [`Kubernetes::evaluate`]. Each device is on a separate node, from which one
 /// device is requested.
-fn ours(expressions: &[String], slice: &Value) -> Vec<String> {
+fn evaluate_with_belay(expressions: &[String], slice: &Value) -> Vec<String> {
     let whole: ResourceSliceSpec = serde_json::from_value(slice.clone()).expect("a slice");
     let slices = whole.devices.iter().map(|device| {
         let pool = json!({"name": device.name, "resourceSliceCount": 1});
@@ -74,7 +74,7 @@ fn ours(expressions: &[String], slice: &Value) -> Vec<String> {
     let usage = Usage::new(&inventory);
     let verdicts = expressions.iter().map(|expression| {
         let request = json!({"name": "one", "exactly": {"deviceClassName": "any", "selectors": [{"cel": {"expression": expression}}]}});
-        let spec = catalog.claim(&serde_json::from_value(json!({"devices": {"requests": [request]}})).expect("a claim"));
+        let spec = catalog.intern_claim(&serde_json::from_value(json!({"devices": {"requests": [request]}})).expect("a claim"));
         if catalog.fault(spec).is_some() {
             return "invalid".to_owned();
         }
@@ -89,7 +89,7 @@ fn ours(expressions: &[String], slice: &Value) -> Vec<String> {
 }
 
 #[test]
-fn selectors_say_what_they_say_in_kubernetes() {
+fn selector_results_match_kubernetes() {
     let mut expressions: Vec<_> =
         include_str!("expressions.txt").lines().map(|line| line.replace('%', VALUE)).collect();
     // If Kubernetes looks for a version in a list of constants, it fails in a way that even `|| true` does not suppress.
@@ -105,7 +105,8 @@ fn selectors_say_what_they_say_in_kubernetes() {
         });
     }
     let slice = slice();
-    let (ours, (theirs, _)) = (ours(&expressions, &slice), Kubernetes::start().evaluate(&expressions, &slice));
+    let (ours, (theirs, _)) =
+        (evaluate_with_belay(&expressions, &slice), Kubernetes::start().evaluate(&expressions, &slice));
     let all = expressions.iter().zip(ours.iter().zip(&theirs));
     let different: Vec<_> = all
         .filter(|(_, (ours, theirs))| ours != theirs)

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use belay_simulate::devices::{Allocation, Catalog, Features, Inventory, Reach, Spec, Usage};
+use belay_simulate::devices::{Allocation, Catalog, ClaimSpecId, Features, Inventory, Reach, Usage};
 use belay_simulate::objects::{
     AllocationResult, DeviceClass, DeviceTaintRule, Expression, Node, NodeSelector, NodeTerm,
     ResourceClaimTemplateSpec, ResourceSlice,
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use crate::upstream::Upstream;
 
 /// The default limit on upstream's search steps per pod. It corresponds to tens of milliseconds.
-const PATIENCE: u32 = 20_000;
+const DEFAULT_STEP_LIMIT: u32 = 20_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 pub enum Outcome {
@@ -46,7 +46,7 @@ impl Placement {
         })
     }
 
-    pub fn is_like(&self, other: &Self) -> bool {
+    pub fn is_equivalent(&self, other: &Self) -> bool {
         let reach =
             |placement: &Self| placement.allocations.iter().map(|one| one.node_selector.clone()).collect::<Vec<_>>();
         (self.outcome, self.node) == (other.outcome, other.node)
@@ -72,7 +72,7 @@ impl Kubernetes {
         }
         let mut case = case.clone();
         if case["patience"].is_null() {
-            case["patience"] = PATIENCE.into();
+            case["patience"] = DEFAULT_STEP_LIMIT.into();
         }
         let answer: Answer = self.0.ask(&json!({"cluster": case}));
         (answer.pods, answer.seconds)
@@ -118,7 +118,7 @@ pub struct Belay {
 }
 
 impl Case {
-    pub fn of(case: &Value) -> Self {
+    pub fn from_json(case: &Value) -> Self {
         let mut case = Self::deserialize(case).expect("a case");
         case.slices.sort_by(|one, other| one.metadata.name.cmp(&other.metadata.name));
         case
@@ -181,8 +181,8 @@ impl Case {
 }
 
 impl Belay {
-    pub fn specs(&mut self, pod: &Pod) -> Vec<Spec> {
-        pod.claims.iter().map(|claim| self.catalog.claim(&claim.spec)).collect()
+    pub fn specs(&mut self, pod: &Pod) -> Vec<ClaimSpecId> {
+        pod.claims.iter().map(|claim| self.catalog.intern_claim(&claim.spec)).collect()
     }
 
     pub fn place(&mut self, pod: &Pod) -> Result<(u32, Vec<Allocation>), Outcome> {
@@ -195,7 +195,7 @@ impl Belay {
                     }
                     return Ok((*node, allocations));
                 }
-                Err(refusal) if refusal.is_given_up() => return Err(Outcome::GivenUp),
+                Err(refusal) if refusal.is_limit_reached() => return Err(Outcome::GivenUp),
                 Err(refusal) if refusal.is_error() => return Err(Outcome::Aborted),
                 Err(_) => {}
             }

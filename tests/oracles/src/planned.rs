@@ -11,7 +11,7 @@ use crate::snapshots::Snapshot;
 pub fn builder(snapshot: &Snapshot) -> Builder {
     let mut builder = Builder::default();
     for kind in Kind::ALL {
-        builder.has_read(*kind);
+        builder.mark_read(*kind);
     }
     let types: Vec<InstanceType> =
         serde_json::from_value(snapshot.instance_types.clone().into()).expect("types in the format of kwok");
@@ -21,15 +21,15 @@ pub fn builder(snapshot: &Snapshot) -> Builder {
 
 /// Builds the cluster model of a snapshot.
 pub fn cluster(snapshot: &Snapshot) -> Cluster {
-    finish(filled(snapshot), snapshot)
+    finish(populated_builder(snapshot), snapshot)
 }
 
 /// Returns a builder that contains all objects of a snapshot.
-pub fn filled(snapshot: &Snapshot) -> Builder {
+pub fn populated_builder(snapshot: &Snapshot) -> Builder {
     let mut builder = builder(snapshot);
     for object in &snapshot.objects {
         if let Some(kind) = Kind::ALL.iter().find(|kind| object["kind"] == kind.name()) {
-            builder.take(kind.deserialize(object).expect("a valid object"));
+            builder.add_object(kind.deserialize(object).expect("a valid object"));
         }
     }
     builder

@@ -16,7 +16,7 @@ mod topology;
 mod volumes;
 mod workloads;
 
-use belay_testing::chance::Chance;
+use belay_testing::chance::SeededRng;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -42,7 +42,7 @@ pub struct Snapshot {
 /// A named modification of a generated cluster.
 pub struct Feature {
     pub name: &'static str,
-    put: fn(&mut Snapshot, &mut Chance),
+    apply: fn(&mut Snapshot, &mut SeededRng),
 }
 
 impl std::fmt::Debug for Feature {
@@ -56,54 +56,54 @@ const FULL: &str = "no new nodes";
 
 /// All features, in the order in which they are applied. Later features see the changes of earlier ones.
 pub static FEATURES: &[Feature] = &[
-    Feature { name: FULL, put: pools::full },
-    Feature { name: "node affinity", put: scheduling::node_affinity },
-    Feature { name: "preferred node affinity", put: scheduling::preferred_node_affinity },
-    Feature { name: "node selectors", put: scheduling::node_selectors },
-    Feature { name: "taints", put: scheduling::taints },
-    Feature { name: "containers", put: workloads::containers },
-    Feature { name: "host ports", put: workloads::host_ports },
-    Feature { name: "stateful sets", put: workloads::stateful_sets },
-    Feature { name: "ended pods", put: workloads::ended },
-    Feature { name: "zonal volumes", put: volumes::zonal },
-    Feature { name: "local volumes", put: volumes::local },
-    Feature { name: "volumes of one pod", put: volumes::of_one_pod },
-    Feature { name: "volume limits", put: volumes::limits },
-    Feature { name: "missing volumes", put: volumes::missing },
-    Feature { name: "devices", put: workloads::devices },
-    Feature { name: "hard spread", put: topology::hard_spread },
-    Feature { name: "soft spread", put: topology::soft_spread },
-    Feature { name: "details of spread", put: topology::spread_details },
-    Feature { name: "pod affinity", put: topology::pod_affinity },
-    Feature { name: "pod anti-affinity", put: topology::pod_anti_affinity },
-    Feature { name: "preferred pod affinity", put: topology::preferred_pod_affinity },
-    Feature { name: "pod disruption budgets", put: disruption::pod_budgets },
-    Feature { name: "pods not to disrupt", put: disruption::do_not_disrupt },
-    Feature { name: "deletion costs", put: disruption::deletion_costs },
-    Feature { name: "priorities", put: disruption::priorities },
-    Feature { name: "pending pods", put: workloads::pending },
-    Feature { name: "unbound volumes", put: volumes::unbound },
-    Feature { name: "weights", put: pools::weights },
-    Feature { name: "limits", put: pools::limits },
-    Feature { name: "requirements", put: pools::requirements },
-    Feature { name: "spot", put: pools::spot },
-    Feature { name: "budgets", put: pools::budgets },
-    Feature { name: "policies", put: pools::policies },
-    Feature { name: "consolidate after", put: pools::consolidate_after },
-    Feature { name: "static pool", put: pools::static_pool },
-    Feature { name: "pool not ready", put: pools::not_ready },
-    Feature { name: "nodes not to disrupt", put: nodes::do_not_disrupt },
-    Feature { name: "nominated node", put: nodes::nominated },
-    Feature { name: "unknown node", put: nodes::unknown },
-    Feature { name: "pods for one node", put: nodes::lonely },
-    Feature { name: "cordoned nodes", put: nodes::cordoned },
-    Feature { name: "node not ready", put: nodes::not_ready },
-    Feature { name: "uninitialized node", put: nodes::uninitialized },
-    Feature { name: "deleting node", put: nodes::deleting },
-    Feature { name: "foreign nodes", put: nodes::foreign },
-    Feature { name: "daemon sets", put: workloads::daemon_sets },
-    Feature { name: "static pods", put: workloads::static_pods },
-    Feature { name: "preferences ignored", put: scheduling::preferences },
+    Feature { name: FULL, apply: pools::full },
+    Feature { name: "node affinity", apply: scheduling::node_affinity },
+    Feature { name: "preferred node affinity", apply: scheduling::preferred_node_affinity },
+    Feature { name: "node selectors", apply: scheduling::node_selectors },
+    Feature { name: "taints", apply: scheduling::taints },
+    Feature { name: "containers", apply: workloads::containers },
+    Feature { name: "host ports", apply: workloads::host_ports },
+    Feature { name: "stateful sets", apply: workloads::stateful_sets },
+    Feature { name: "ended pods", apply: workloads::ended },
+    Feature { name: "zonal volumes", apply: volumes::zonal },
+    Feature { name: "local volumes", apply: volumes::local },
+    Feature { name: "volumes of one pod", apply: volumes::read_write_once_pod },
+    Feature { name: "volume limits", apply: volumes::limits },
+    Feature { name: "missing volumes", apply: volumes::missing },
+    Feature { name: "devices", apply: workloads::devices },
+    Feature { name: "hard spread", apply: topology::hard_spread },
+    Feature { name: "soft spread", apply: topology::soft_spread },
+    Feature { name: "details of spread", apply: topology::spread_details },
+    Feature { name: "pod affinity", apply: topology::pod_affinity },
+    Feature { name: "pod anti-affinity", apply: topology::pod_anti_affinity },
+    Feature { name: "preferred pod affinity", apply: topology::preferred_pod_affinity },
+    Feature { name: "pod disruption budgets", apply: disruption::pod_budgets },
+    Feature { name: "pods not to disrupt", apply: disruption::do_not_disrupt },
+    Feature { name: "deletion costs", apply: disruption::deletion_costs },
+    Feature { name: "priorities", apply: disruption::priorities },
+    Feature { name: "pending pods", apply: workloads::pending },
+    Feature { name: "unbound volumes", apply: volumes::unbound },
+    Feature { name: "weights", apply: pools::weights },
+    Feature { name: "limits", apply: pools::limits },
+    Feature { name: "requirements", apply: pools::requirements },
+    Feature { name: "spot", apply: pools::spot },
+    Feature { name: "budgets", apply: pools::budgets },
+    Feature { name: "policies", apply: pools::policies },
+    Feature { name: "consolidate after", apply: pools::consolidate_after },
+    Feature { name: "static pool", apply: pools::static_pool },
+    Feature { name: "pool not ready", apply: pools::not_ready },
+    Feature { name: "nodes not to disrupt", apply: nodes::do_not_disrupt },
+    Feature { name: "nominated node", apply: nodes::nominated },
+    Feature { name: "unknown node", apply: nodes::unknown },
+    Feature { name: "pods for one node", apply: nodes::pinned_pods },
+    Feature { name: "cordoned nodes", apply: nodes::cordoned },
+    Feature { name: "node not ready", apply: nodes::not_ready },
+    Feature { name: "uninitialized node", apply: nodes::uninitialized },
+    Feature { name: "deleting node", apply: nodes::deleting },
+    Feature { name: "foreign nodes", apply: nodes::foreign },
+    Feature { name: "daemon sets", apply: workloads::daemon_sets },
+    Feature { name: "static pods", apply: workloads::static_pods },
+    Feature { name: "preferences ignored", apply: scheduling::preferences },
 ];
 
 /// The seed and features from which a snapshot is generated.
@@ -115,8 +115,8 @@ pub struct Recipe {
 
 impl Recipe {
     /// Draws a random seed and a few features.
-    pub fn draw(chance: &mut Chance) -> Self {
-        let wanted = chance.of(&[0, 1, 2, 2, 2, 3, 3, 3, 5]);
+    pub fn draw(chance: &mut SeededRng) -> Self {
+        let wanted = chance.choose(&[0, 1, 2, 2, 2, 3, 3, 3, 5]);
         let mut drawn = vec![false; FEATURES.len()];
         for _ in 0..wanted {
             drawn[chance.below(FEATURES.len())] = true;
@@ -125,15 +125,15 @@ impl Recipe {
         let features = FEATURES.iter().zip(drawn);
         let features = features.filter(|(feature, drawn)| *drawn || (is_full && feature.name == FULL));
         let features = features.map(|(feature, _)| feature);
-        Self { seed: chance.number(), features: features.collect() }
+        Self { seed: chance.next_u64(), features: features.collect() }
     }
 
     /// Generates the snapshot deterministically.
     pub fn snapshot(&self) -> Snapshot {
-        let mut snapshot = plain::cluster(&mut Chance::of_seed(self.seed));
+        let mut snapshot = plain::cluster(&mut SeededRng::from_seed(self.seed));
         for feature in &self.features {
             let own = feature.name.bytes().fold(self.seed, |seed, byte| seed.rotate_left(7) ^ u64::from(byte));
-            (feature.put)(&mut snapshot, &mut Chance::of_seed(own));
+            (feature.apply)(&mut snapshot, &mut SeededRng::from_seed(own));
         }
         snapshot
     }
@@ -141,12 +141,12 @@ impl Recipe {
 
 impl Snapshot {
     /// Returns the objects of a kind.
-    pub fn of(&self, kind: &str) -> impl Iterator<Item = &Value> {
+    pub fn of_kind(&self, kind: &str) -> impl Iterator<Item = &Value> {
         self.objects.iter().filter(move |object| object["kind"] == kind)
     }
 
     /// Returns the objects of a kind, mutably.
-    pub fn of_mut(&mut self, kind: &str) -> impl Iterator<Item = &mut Value> {
+    pub fn of_kind_mut(&mut self, kind: &str) -> impl Iterator<Item = &mut Value> {
         self.objects.iter_mut().filter(move |object| object["kind"] == kind)
     }
 }

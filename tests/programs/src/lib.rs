@@ -9,18 +9,18 @@
 //!
 //! `tests/go/keda`, `cert-manager` and `prometheus-operator` provide only CRDs.
 
-mod definitions;
+mod crds;
+mod go_builder;
 pub mod process;
 mod ready_made;
 pub mod released;
-mod workshop;
 
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 
-pub use definitions::{cert_manager, prometheus_operator, scaled_objects};
-use workshop::Workshop;
+pub use crds::{cert_manager, prometheus_operator, scaled_objects};
+use go_builder::GoBuilder;
 
 /// The environment variable for a directory of prebuilt programs, as in the Kubernetes test tooling.
 const ASSETS: &str = "KUBEBUILDER_ASSETS";
@@ -60,7 +60,7 @@ const SOURCES: [Source; 6] = [
 ];
 
 /// A program that is built from upstream packages in a dedicated Go module.
-struct Own {
+struct GoProgram {
     source: Source,
     /// The module's directory in `tests/go`.
     folder: &'static str,
@@ -73,7 +73,7 @@ struct Own {
 }
 
 /// See [`removal_order`].
-static REMOVAL_ORDER: Own = Own {
+static REMOVAL_ORDER: GoProgram = GoProgram {
     source: Source { program: "removal-order", package: "./removal-order", module: KUBERNETES },
     folder: "oracles",
     go_mod: GO_MOD,
@@ -82,7 +82,7 @@ static REMOVAL_ORDER: Own = Own {
 };
 
 /// See [`scheduler_filters`].
-static SCHEDULER_FILTERS: Own = Own {
+static SCHEDULER_FILTERS: GoProgram = GoProgram {
     source: Source { program: "scheduler-filters", package: "./scheduler-filters", module: KUBERNETES },
     folder: "oracles",
     go_mod: GO_MOD,
@@ -97,7 +97,7 @@ static SCHEDULER_FILTERS: Own = Own {
 };
 
 /// See [`daemon_placement`].
-static DAEMON_PLACEMENT: Own = Own {
+static DAEMON_PLACEMENT: GoProgram = GoProgram {
     source: Source { program: "daemon-placement", package: "./daemon-placement", module: KUBERNETES },
     folder: "oracles",
     go_mod: GO_MOD,
@@ -106,7 +106,7 @@ static DAEMON_PLACEMENT: Own = Own {
 };
 
 /// See [`device_allocator`].
-static DEVICE_ALLOCATOR: Own = Own {
+static DEVICE_ALLOCATOR: GoProgram = GoProgram {
     source: Source { program: "device-allocator", package: "./device-allocator", module: KUBERNETES },
     folder: "oracles",
     go_mod: GO_MOD,
@@ -121,7 +121,7 @@ static DEVICE_ALLOCATOR: Own = Own {
 };
 
 /// See [`karpenter`].
-static KARPENTER_KWOK: Own = Own {
+static KARPENTER_KWOK: GoProgram = GoProgram {
     source: Source { program: "karpenter-kwok", package: "./kwok", module: KARPENTER },
     folder: "karpenter",
     go_mod: GO_MOD,
@@ -130,7 +130,7 @@ static KARPENTER_KWOK: Own = Own {
 };
 
 /// See [`consolidation`].
-static CONSOLIDATION: Own = Own {
+static CONSOLIDATION: GoProgram = GoProgram {
     source: Source { program: "consolidation", package: "./consolidation", module: KARPENTER },
     folder: "karpenter",
     go_mod: GO_MOD,
@@ -149,7 +149,7 @@ static CONSOLIDATION: Own = Own {
 };
 
 /// See [`descheduler`].
-static THE_DESCHEDULER: Own = Own {
+static DESCHEDULER_PROGRAM: GoProgram = GoProgram {
     source: Source { program: "descheduler", package: "sigs.k8s.io/descheduler/cmd/descheduler", module: DESCHEDULER },
     folder: "descheduler",
     go_mod: GO_MOD,
@@ -158,7 +158,7 @@ static THE_DESCHEDULER: Own = Own {
 };
 
 /// See [`argo_rollouts`].
-static ROLLOUTS_CONTROLLER: Own = Own {
+static ROLLOUTS_CONTROLLER: GoProgram = GoProgram {
     source: Source {
         program: "rollouts-controller",
         package: "github.com/argoproj/argo-rollouts/cmd/rollouts-controller",
@@ -171,7 +171,7 @@ static ROLLOUTS_CONTROLLER: Own = Own {
 };
 
 /// See [`promql`].
-static PROMQL: Own = Own {
+static PROMQL: GoProgram = GoProgram {
     source: Source { program: "promql", package: ".", module: PROMETHEUS },
     folder: "promql",
     go_mod: GO_MOD,
@@ -180,7 +180,7 @@ static PROMQL: Own = Own {
 };
 
 /// See [`peer_webhook`].
-static PEER_WEBHOOK: Own = Own {
+static PEER_WEBHOOK: GoProgram = GoProgram {
     source: Source { program: "peer-webhook", package: ".", module: "sigs.k8s.io/controller-runtime" },
     folder: "peer-webhook",
     go_mod: GO_MOD,
@@ -192,36 +192,36 @@ static PEER_WEBHOOK: Own = Own {
 const SCHEMAS: Source = Source { program: "schemas", package: ".", module: KUBERNETES_API };
 
 /// See [`schemas`]. There is one per Kubernetes version, and the newest matches the test control plane.
-static ALL_SCHEMAS: [Own; 5] = [
-    Own {
+static ALL_SCHEMAS: [GoProgram; 5] = [
+    GoProgram {
         source: SCHEMAS,
         folder: "schemas",
         go_mod: "v1.33.mod",
         is_unoptimized: true,
         files: &["v1.33.mod", "v1.33.sum", "main.go"],
     },
-    Own {
+    GoProgram {
         source: SCHEMAS,
         folder: "schemas",
         go_mod: "v1.34.mod",
         is_unoptimized: true,
         files: &["v1.34.mod", "v1.34.sum", "main.go"],
     },
-    Own {
+    GoProgram {
         source: SCHEMAS,
         folder: "schemas",
         go_mod: "v1.35.mod",
         is_unoptimized: true,
         files: &["v1.35.mod", "v1.35.sum", "main.go"],
     },
-    Own {
+    GoProgram {
         source: SCHEMAS,
         folder: "schemas",
         go_mod: "v1.36.mod",
         is_unoptimized: true,
         files: &["v1.36.mod", "v1.36.sum", "main.go"],
     },
-    Own {
+    GoProgram {
         source: SCHEMAS,
         folder: "schemas",
         go_mod: GO_MOD,
@@ -265,12 +265,12 @@ pub fn consolidation() -> anyhow::Result<PathBuf> {
 
 /// Returns the path of the descheduler. Blocks and fails like [`removal_order`].
 pub fn descheduler() -> anyhow::Result<PathBuf> {
-    THE_DESCHEDULER.ensure()
+    DESCHEDULER_PROGRAM.ensure()
 }
 
 /// Returns the path of the Argo Rollouts controller, and its CRDs. Blocks and fails like [`removal_order`].
 pub fn argo_rollouts() -> anyhow::Result<(PathBuf, String)> {
-    Ok((ROLLOUTS_CONTROLLER.ensure()?, definitions::ROLLOUTS.definitions()?))
+    Ok((ROLLOUTS_CONTROLLER.ensure()?, crds::ROLLOUTS.crds()?))
 }
 
 /// Returns the path of the oracle for Prometheus's parsers and engine. Blocks and fails like [`removal_order`].
@@ -293,24 +293,24 @@ pub fn schemas() -> anyhow::Result<Vec<(String, PathBuf)>> {
 pub fn ensure_all() -> anyhow::Result<()> {
     Programs::ensure()?;
     let oracles = [&REMOVAL_ORDER, &SCHEDULER_FILTERS, &DEVICE_ALLOCATOR, &DAEMON_PLACEMENT, &CONSOLIDATION];
-    for own in oracles.into_iter().chain([&KARPENTER_KWOK, &THE_DESCHEDULER, &PROMQL]).chain(&ALL_SCHEMAS) {
+    for own in oracles.into_iter().chain([&KARPENTER_KWOK, &DESCHEDULER_PROGRAM, &PROMQL]).chain(&ALL_SCHEMAS) {
         own.ensure()?;
     }
     [scaled_objects, cert_manager, prometheus_operator].iter().try_for_each(|definitions| definitions().map(drop))
 }
 
-impl Own {
-    fn workshop(&self) -> anyhow::Result<Workshop> {
-        Workshop::new(folder(self.folder), self.go_mod, cache_folder()?.join("programs"), which("go"))
+impl GoProgram {
+    fn builder(&self) -> anyhow::Result<GoBuilder> {
+        GoBuilder::new(module_dir(self.folder), self.go_mod, cache_dir()?.join("programs"), which("go"))
     }
 
     fn ensure(&'static self) -> anyhow::Result<PathBuf> {
-        self.workshop()?.own(self)
+        self.builder()?.ensure_program(self)
     }
 
     /// Returns the version of the upstream module.
     fn version(&self) -> anyhow::Result<String> {
-        self.workshop()?.version_of(self.source.module)
+        self.builder()?.version_of(self.source.module)
     }
 }
 
@@ -338,15 +338,15 @@ impl Programs {
     }
 }
 
-fn control_plane() -> anyhow::Result<Workshop> {
-    Workshop::new(folder("control-plane"), GO_MOD, cache_folder()?.join("programs"), which("go"))
+fn control_plane() -> anyhow::Result<GoBuilder> {
+    GoBuilder::new(module_dir("control-plane"), GO_MOD, cache_dir()?.join("programs"), which("go"))
 }
 
 /// Returns the cache directory: `$BELAY_CACHE`, `$XDG_CACHE_HOME/belay` or `~/.cache/belay`.
 ///
 /// # Errors
 /// Fails if none of the three variables is set.
-pub fn cache_folder() -> anyhow::Result<PathBuf> {
+pub fn cache_dir() -> anyhow::Result<PathBuf> {
     let from = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     from(CACHE)
         .or_else(|| from("XDG_CACHE_HOME").map(|folder| folder.join("belay")))
@@ -355,7 +355,7 @@ pub fn cache_folder() -> anyhow::Result<PathBuf> {
 }
 
 /// Returns the directory of a Go module in `tests/go`.
-fn folder(module: &str) -> PathBuf {
+fn module_dir(module: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../go").join(module)
 }
 

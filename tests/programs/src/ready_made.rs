@@ -8,21 +8,21 @@ use std::process::Stdio;
 
 use anyhow::{Context as _, ensure};
 
-use super::workshop::{Workshop, last_words};
-use super::{ASSETS, KUBERNETES, Programs, SOURCES, cache_folder, control_plane, which};
+use super::go_builder::{GoBuilder, error_tail};
+use super::{ASSETS, KUBERNETES, Programs, SOURCES, cache_dir, control_plane, which};
 use crate::process;
 
 /// The conda-forge packages with the programs. Belay requires Kubernetes 1.33 and Helm 3.14.
 const PACKAGES: [&str; 4] = ["kubernetes-server>=1.33", "kubernetes-client>=1.33", "etcd", "kubernetes-helm>=3.14"];
 
 /// The base URLs of the upstream releases.
-struct Makers<'a> {
+struct ReleaseUrls<'a> {
     kubernetes: &'a str,
     etcd: &'a str,
     helm: &'a str,
 }
 
-const MAKERS: Makers<'static> = Makers {
+const RELEASE_URLS: ReleaseUrls<'static> = ReleaseUrls {
     kubernetes: "https://dl.k8s.io/release",
     etcd: "https://github.com/etcd-io/etcd/releases/download",
     helm: "https://get.helm.sh",
@@ -45,7 +45,7 @@ impl Programs {
     /// # Errors
     /// Fails like [`Programs::ensure`] if no prebuilt binaries are available.
     pub fn ready_made() -> anyhow::Result<Self> {
-        let (workshop, cache) = (control_plane()?, cache_folder()?);
+        let (workshop, cache) = (control_plane()?, cache_dir()?);
         let assets = std::env::var_os(ASSETS).map(PathBuf::from);
         let (conda, releases) = (cache.join("conda"), cache.join("releases").join(workshop.version_of(KUBERNETES)?));
         let folders = [assets, Some(conda.join("bin")), Some(releases.clone())];
@@ -60,7 +60,7 @@ impl Programs {
             }
         }
         eprintln!("downloading the releases of Kubernetes, etcd and Helm (once)");
-        match downloads(&workshop, &MAKERS).and_then(|all| all.iter().try_for_each(|one| one.fetch(&releases))) {
+        match downloads(&workshop, &RELEASE_URLS).and_then(|all| all.iter().try_for_each(|one| one.fetch(&releases))) {
             Ok(()) => workshop.ensure(Some(&releases)),
             Err(error) => {
                 eprintln!("{error:#}");
@@ -73,7 +73,7 @@ impl Programs {
 fn run(program: &Path, args: &[&str]) -> anyhow::Result<String> {
     let output =
         process::guarded(program).args(args).stdin(Stdio::null()).output().map_err(process::explain_spawn_error)?;
-    ensure!(output.status.success(), "{} failed: {}", program.display(), last_words(&output.stderr));
+    ensure!(output.status.success(), "{} failed: {}", program.display(), error_tail(&output.stderr));
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
@@ -96,7 +96,7 @@ fn install(micromamba: &Path, prefix: &Path) -> anyhow::Result<()> {
 }
 
 /// Returns the release downloads for the versions that the tests pin.
-fn downloads(workshop: &Workshop, makers: &Makers<'_>) -> anyhow::Result<Vec<Download>> {
+fn downloads(workshop: &GoBuilder, makers: &ReleaseUrls<'_>) -> anyhow::Result<Vec<Download>> {
     let arch = match std::env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 
-use super::{cache_folder, which};
+use super::{cache_dir, which};
 
 /// A released commit.
 #[derive(Clone, Copy, Debug)]
@@ -33,7 +33,7 @@ fn repository() -> PathBuf {
 impl Release {
     /// Waits until no other test or process creates this part of the release.
     fn lock(self, part: &str) -> anyhow::Result<File> {
-        let cache = cache_folder()?;
+        let cache = cache_dir()?;
         let path = cache.join(format!(".{}-{part}.lock", self.0));
         let file = std::fs::create_dir_all(&cache).and_then(|()| File::create(&path));
         file.and_then(|file| file.lock().map(|()| file)).with_context(|| format!("cannot lock {}", path.display()))
@@ -42,7 +42,7 @@ impl Release {
     /// Returns the directory with the commit's files. Extracts them from the repository the first time.
     pub fn source(self) -> anyhow::Result<PathBuf> {
         let Self(commit) = self;
-        let directory = cache_folder()?.join(commit);
+        let directory = cache_dir()?.join(commit);
         let _lock = self.lock("source")?;
         if directory.is_dir() {
             return Ok(directory);

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use tokio::time::MissedTickBehavior;
 
 use super::github::GitHub;
-use super::objects::{self, REGISTRATION, RESOURCES, RUNNER_LABEL};
+use super::objects::{self, REGISTRATION_FINALIZER, RESOURCES_FINALIZER, RUNNER_LABEL};
 use crate::clock;
 use crate::watching::{Change, changes};
 use crate::world::PodInfo;
@@ -32,18 +32,18 @@ pub(super) struct Controller {
 }
 
 #[derive(Default)]
-struct Seen {
+struct Cache {
     runners: BTreeMap<String, DynamicObject>,
     pods: BTreeMap<String, Pod>,
     /// Names of the runners to reconcile again.
-    again: BTreeSet<String>,
+    requeued: BTreeSet<String>,
 }
 
 /// The result of reconciling a runner.
 #[derive(Debug, PartialEq, Eq)]
 enum Outcome {
     Settled,
-    Again,
+    Requeue,
 }
 
 impl Controller {
@@ -53,28 +53,28 @@ impl Controller {
         let mut pods = std::pin::pin!(changes(self.pods.clone(), of_runners));
         let mut ticks = tokio::time::interval(RETRY);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut seen = Seen::default();
+        let mut seen = Cache::default();
         loop {
             let name = tokio::select! {
                 Some(change) = runners.next() => seen.runner_changed(change),
                 Some(change) = pods.next() => seen.pod_changed(change, &self.github),
-                _ = ticks.tick() => seen.again.pop_first(),
+                _ = ticks.tick() => seen.requeued.pop_first(),
             };
             let Some(name) = name else { continue };
             match self.reconcile(&name, &seen).await {
                 Ok(Outcome::Settled) => {}
-                Ok(Outcome::Again) => {
-                    seen.again.insert(name);
+                Ok(Outcome::Requeue) => {
+                    seen.requeued.insert(name);
                 }
                 Err(error) => {
                     tracing::debug!(runner = name, "reconcile failed: {error:#}");
-                    seen.again.insert(name);
+                    seen.requeued.insert(name);
                 }
             }
         }
     }
 
-    async fn reconcile(&self, name: &str, seen: &Seen) -> anyhow::Result<Outcome> {
+    async fn reconcile(&self, name: &str, seen: &Cache) -> anyhow::Result<Outcome> {
         let Some(runner) = seen.runners.get(name) else { return Ok(Outcome::Settled) };
         if runner.metadata.deletion_timestamp.is_some() {
             return self.finalize(runner).await;
@@ -87,8 +87,8 @@ impl Controller {
         }
         match pod.status.as_ref().and_then(|status| status.phase.as_deref()) {
             Some("Succeeded") => self.delete_runner(runner).await?,
-            Some("Failed") => self.forget_failed(runner, pod).await?,
-            _ => self.follow(runner, pod).await?,
+            Some("Failed") => self.handle_failed_pod(runner, pod).await?,
+            _ => self.sync_status(runner, pod).await?,
         }
         Ok(Outcome::Settled)
     }
@@ -96,19 +96,19 @@ impl Controller {
     /// Deregisters the runner from GitHub, then deletes its pod. Changes nothing while its job is running.
     async fn finalize(&self, runner: &DynamicObject) -> anyhow::Result<Outcome> {
         let name = runner.name_any();
-        if has_finalizer(runner, REGISTRATION) {
+        if has_finalizer(runner, REGISTRATION_FINALIZER) {
             if !self.github.deregister(&name) {
                 tracing::debug!(runner = name, "the runner's job is still running");
-                return Ok(Outcome::Again);
+                return Ok(Outcome::Requeue);
             }
-            self.remove_finalizer(runner, REGISTRATION).await?;
+            self.remove_finalizer(runner, REGISTRATION_FINALIZER).await?;
         }
-        if has_finalizer(runner, RESOURCES) {
+        if has_finalizer(runner, RESOURCES_FINALIZER) {
             ignore_gone(self.pods.delete(&name, &DeleteParams::default()).await.map(drop))?;
             // Read the runner again, because the other finalizer may just have been removed.
             let latest = self.runners.get_opt(&name).await?;
             if let Some(latest) = latest.filter(|latest| latest.uid() == runner.uid()) {
-                self.remove_finalizer(&latest, RESOURCES).await?;
+                self.remove_finalizer(&latest, RESOURCES_FINALIZER).await?;
             }
         }
         Ok(Outcome::Settled)
@@ -122,10 +122,10 @@ impl Controller {
     }
 
     async fn create_pod(&self, runner: &DynamicObject) -> anyhow::Result<Outcome> {
-        match self.pods.create(&PostParams::default(), &objects::pod_of(runner)?).await {
+        match self.pods.create(&PostParams::default(), &objects::runner_pod(runner)?).await {
             Ok(_) => {}
             // The previous pod still exists, or the watch is behind.
-            Err(kube::Error::Api(status)) if status.code == 409 => return Ok(Outcome::Again),
+            Err(kube::Error::Api(status)) if status.code == 409 => return Ok(Outcome::Requeue),
             Err(error) => return Err(error.into()),
         }
         if runner.data["status"]["runnerId"].is_null() {
@@ -142,7 +142,7 @@ impl Controller {
     }
 
     /// Deletes a failed pod so that it is recreated. Deletes the runner instead if it had a job.
-    async fn forget_failed(&self, runner: &DynamicObject, pod: &Pod) -> anyhow::Result<()> {
+    async fn handle_failed_pod(&self, runner: &DynamicObject, pod: &Pod) -> anyhow::Result<()> {
         if runner.data["status"]["jobId"].is_string() {
             return self.delete_runner(runner).await;
         }
@@ -151,7 +151,7 @@ impl Controller {
         Ok(ignore_gone(self.pods.delete(&pod.name_any(), &DeleteParams::default()).await.map(drop))?)
     }
 
-    async fn follow(&self, runner: &DynamicObject, pod: &Pod) -> anyhow::Result<()> {
+    async fn sync_status(&self, runner: &DynamicObject, pod: &Pod) -> anyhow::Result<()> {
         let info = PodInfo::from(pod.clone());
         if info.ready {
             self.github.online(&info.name, &info.uid);
@@ -171,7 +171,7 @@ impl Controller {
     }
 }
 
-impl Seen {
+impl Cache {
     fn runner_changed(&mut self, change: Change<DynamicObject>) -> Option<String> {
         match change {
             Change::Applied(runner) => {
@@ -194,13 +194,13 @@ impl Seen {
             Change::Applied(pod) => {
                 let name = pod.name_any();
                 if pod.metadata.deletion_timestamp.is_some() {
-                    github.pod_goes(&name, &pod.uid().unwrap_or_default());
+                    github.pod_deleted(&name, &pod.uid().unwrap_or_default());
                 }
                 self.pods.insert(name.clone(), pod);
                 Some(name)
             }
             Change::Gone(key) => {
-                github.pod_goes(&key.name, &key.uid);
+                github.pod_deleted(&key.name, &key.uid);
                 if self.pods.get(&key.name).is_some_and(|pod| pod.uid().as_ref() == Some(&key.uid)) {
                     self.pods.remove(&key.name);
                 }

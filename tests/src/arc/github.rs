@@ -62,7 +62,7 @@ impl GitHub {
         let registered = known.or_insert_with(|| Registered { pod: pod.to_owned(), work: Work::None });
         if registered.pod != pod {
             let lost = std::mem::replace(registered, Registered { pod: pod.to_owned(), work: Work::None });
-            state.lose(runner, &lost, "another pod has its name");
+            state.record_lost_job(runner, &lost, "another pod has its name");
         }
     }
 
@@ -97,7 +97,7 @@ impl GitHub {
             return Ok(());
         }
         let lost = state.runners.remove(runner).context("the runner was looked up above")?;
-        state.lose(runner, &lost, "its pod is gone");
+        state.record_lost_job(runner, &lost, "its pod is gone");
         bail!("the job of {runner} is lost: its pod is gone")
     }
 
@@ -112,12 +112,12 @@ impl GitHub {
     }
 
     /// Records that a pod is terminating or deleted. A job that it was running is lost.
-    pub(super) fn pod_goes(&self, runner: &str, pod: &str) {
+    pub(super) fn pod_deleted(&self, runner: &str, pod: &str) {
         let mut state = self.0.lock();
         if state.runners.get(runner).is_some_and(|registered| registered.pod == pod) {
             let lost = state.runners.remove(runner);
             if let Some(lost) = lost {
-                state.lose(runner, &lost, "its pod was deleted");
+                state.record_lost_job(runner, &lost, "its pod was deleted");
             }
         }
     }
@@ -136,7 +136,7 @@ impl GitHub {
 }
 
 impl State {
-    fn lose(&mut self, runner: &str, registered: &Registered, why: &str) {
+    fn record_lost_job(&mut self, runner: &str, registered: &Registered, why: &str) {
         if let Work::Running(job) = &registered.work {
             self.lost.push(format!("{runner} ran job {}: {why}", job.request_id));
         }

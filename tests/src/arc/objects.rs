@@ -10,10 +10,10 @@ use super::Job;
 use crate::world::merge;
 
 /// The finalizer that remains until GitHub has deregistered the runner.
-pub(super) const REGISTRATION: &str = "ephemeralrunner.actions.github.com/runner-registration-finalizer";
+pub(super) const REGISTRATION_FINALIZER: &str = "ephemeralrunner.actions.github.com/runner-registration-finalizer";
 
 /// The finalizer that remains until the runner's pod is deleted.
-pub(super) const RESOURCES: &str = "ephemeralrunner.actions.github.com/finalizer";
+pub(super) const RESOURCES_FINALIZER: &str = "ephemeralrunner.actions.github.com/finalizer";
 
 /// The label of runner pods.
 pub const RUNNER_LABEL: &str = "actions-ephemeral-runner";
@@ -71,7 +71,7 @@ pub struct RunnerSet {
 
 impl RunnerSet {
     /// Builds a runner set. `template` (`{ "metadata": …, "spec": … }`) is merged into the default pod template.
-    pub(super) fn described(namespace: &str, name: &str, pod_spec: &Value, template: &Value) -> Self {
+    pub(super) fn new(namespace: &str, name: &str, pod_spec: &Value, template: &Value) -> Self {
         let mut whole = json!({ "metadata": {}, "spec": pod_spec });
         merge(&mut whole, template);
         Self { name: name.to_owned(), uid: String::new(), namespace: namespace.to_owned(), template: whole }
@@ -119,7 +119,7 @@ impl RunnerSet {
                     "actions.github.com/runner-group-name": "Default",
                     "actions.github.com/runner-scale-set-name": self.name,
                 },
-                "finalizers": [RESOURCES, REGISTRATION],
+                "finalizers": [RESOURCES_FINALIZER, REGISTRATION_FINALIZER],
                 "ownerReferences": [owner_reference("EphemeralRunnerSet", &self.name, &self.uid)],
             },
             "spec": self.runner_spec(),
@@ -128,7 +128,7 @@ impl RunnerSet {
 }
 
 /// Builds a runner's pod, which has the runner's name, labels and annotations. The template's metadata overrides them.
-pub(super) fn pod_of(runner: &DynamicObject) -> anyhow::Result<Pod> {
+pub(super) fn runner_pod(runner: &DynamicObject) -> anyhow::Result<Pod> {
     let template = &runner.data["spec"];
     let mut metadata = json!({
         "name": runner.name_any(),

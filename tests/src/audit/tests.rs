@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn reads_the_whole_lines_of_the_wanted_user() {
+fn reads_complete_lines_of_the_given_user() {
     let folder = std::env::temp_dir().join(format!("belay-audit-{}", std::process::id()));
     let line = |user: &str, sub: &str| {
         format!(

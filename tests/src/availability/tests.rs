@@ -12,16 +12,16 @@ fn pod(name: &str, ready: bool, going: bool) -> Pod {
     .unwrap()
 }
 
-fn told(events: Vec<Event<Pod>>) -> Story {
-    let mut story = Story::new();
+fn history_from(events: Vec<Event<Pod>>) -> History {
+    let mut story = History::new();
     for event in events {
-        story.take(event);
+        story.apply(event);
     }
     story
 }
 
 #[test]
-fn the_least_is_what_it_passed_through_and_not_what_a_list_passes_through() {
+fn minimum_follows_watch_events_and_ignores_partial_lists() {
     let listed = || {
         let pods = ["a", "b"].map(|name| Event::InitApply(pod(name, true, false)));
         std::iter::once(Event::Init).chain(pods).chain([Event::InitDone]).collect::<Vec<_>>()
@@ -35,8 +35,8 @@ fn the_least_is_what_it_passed_through_and_not_what_a_list_passes_through() {
         ("another list", listed(), 2, 2),
         ("an unfinished list", vec![Event::Init, Event::InitApply(pod("a", true, false))], 2, 2),
     ] {
-        let story = told(listed().into_iter().chain(events).collect());
-        assert_eq!((story.least, story.most), (Some(least), most), "{name}: {}", story.told);
+        let story = history_from(listed().into_iter().chain(events).collect());
+        assert_eq!((story.least, story.most), (Some(least), most), "{name}: {}", story.timeline);
     }
-    assert_eq!(told(vec![Event::Init, Event::InitApply(pod("a", true, false))]).least, None);
+    assert_eq!(history_from(vec![Event::Init, Event::InitApply(pod("a", true, false))]).least, None);
 }

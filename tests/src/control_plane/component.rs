@@ -26,7 +26,7 @@ pub struct Problems {
 
 impl Problems {
     /// Returns the report for this component, if it exited unexpectedly.
-    pub fn of(&self, component: Component) -> Option<String> {
+    pub fn for_component(&self, component: Component) -> Option<String> {
         let ended = self.ended.lock();
         let of_component = ended.iter().rev().find(|(ended, _)| *ended == component);
         of_component.map(|(_, text)| text.clone())
@@ -38,7 +38,7 @@ impl Problems {
     }
 
     /// Waits for an unexpected exit. Returns immediately if there has already been one.
-    pub async fn any(&self) -> String {
+    pub async fn wait_for_any(&self) -> String {
         loop {
             let changed = self.changed.notified();
             if let Some((_, text)) = self.ended.lock().first() {
@@ -61,7 +61,7 @@ impl Problems {
 #[derive(Debug)]
 pub(super) struct Supervised {
     process: Arc<Process>,
-    end_is_wanted: Arc<AtomicBool>,
+    exit_expected: Arc<AtomicBool>,
 }
 
 impl Supervised {
@@ -80,8 +80,8 @@ impl Supervised {
         command.stdin(Stdio::null()).stdout(file.try_clone().context("cannot copy a file handle")?).stderr(file);
         problems.forget(component);
         let process = spawner.spawn(command).await.with_context(|| format!("cannot start {component}"))?;
-        let supervised = Self { process: Arc::new(process), end_is_wanted: Arc::default() };
-        let (process, wanted, log) = (supervised.process.clone(), supervised.end_is_wanted.clone(), log.to_owned());
+        let supervised = Self { process: Arc::new(process), exit_expected: Arc::default() };
+        let (process, wanted, log) = (supervised.process.clone(), supervised.exit_expected.clone(), log.to_owned());
         tokio::spawn(async move {
             let status = process.exited().await;
             if !wanted.load(Ordering::SeqCst) {
@@ -105,7 +105,7 @@ impl Supervised {
 
     /// Sends SIGTERM, then SIGKILL after `grace`. Sends only SIGKILL if `grace` is zero.
     pub(super) async fn stop(self, grace: Duration) {
-        self.end_is_wanted.store(true, Ordering::SeqCst);
+        self.exit_expected.store(true, Ordering::SeqCst);
         if grace.is_zero() {
             self.process.signal(Signal::KILL);
             self.process.exited().await;
@@ -118,7 +118,7 @@ impl Supervised {
 impl Drop for Supervised {
     fn drop(&mut self) {
         // The watcher task also owns the process, so dropping this handle would not kill it.
-        self.end_is_wanted.store(true, Ordering::SeqCst);
+        self.exit_expected.store(true, Ordering::SeqCst);
         self.process.signal(Signal::KILL);
     }
 }

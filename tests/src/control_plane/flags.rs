@@ -10,12 +10,12 @@ use serde_json::json;
 
 use super::kubeconfig::{Identity, write_kubeconfig};
 use crate::instance::Instance;
-use crate::pki::{Pair, Pki};
+use crate::pki::{CertPair, Pki};
 use crate::process;
 use crate::programs::Programs;
 
 /// The Service CIDR. It does not overlap any instance's pod CIDR `10.A.0.0/16`, because A is at most 250.
-const SERVICE_ADDRESSES: &str = "10.251.0.0/16";
+const SERVICE_CIDR: &str = "10.251.0.0/16";
 
 /// The first address of [`SERVICE_CIDR`], which always belongs to the `kubernetes` Service.
 const KUBERNETES_SERVICE: Ipv4Addr = Ipv4Addr::new(10, 251, 0, 1);
@@ -62,11 +62,11 @@ pub struct Options {
 /// Addresses, files and flags of one control plane.
 #[derive(Debug)]
 pub(super) struct Layout {
-    folder: PathBuf,
+    work_dir: PathBuf,
     programs: Programs,
     options: Options,
     pub(super) pki: Pki,
-    server_pair: Pair,
+    server_pair: CertPair,
     pub(super) etcd: SocketAddr,
     etcd_peer: SocketAddr,
     pub(super) server: SocketAddr,
@@ -77,9 +77,9 @@ pub(super) struct Layout {
 impl Layout {
     /// Chooses ports and writes certificates, kubeconfigs and configuration files.
     pub(super) fn prepare(instance: &Instance, programs: Programs, options: Options) -> anyhow::Result<Self> {
-        let folder = instance.folder().to_owned();
+        let folder = instance.work_dir().to_owned();
         std::fs::create_dir_all(folder.join("logs")).context("cannot create the log directory")?;
-        let server = address(instance.address(3), 6443)?;
+        let server = free_address(instance.address(3), 6443)?;
         let pki = Pki::create(&folder.join("pki"))?;
         let server_pair = pki.server(
             "kube-apiserver",
@@ -87,12 +87,12 @@ impl Layout {
             &["kubernetes", "kubernetes.default", "kubernetes.default.svc", "localhost"],
         )?;
         let layout = Self {
-            etcd: address(instance.address(2), 2379)?,
-            etcd_peer: address(instance.address(2), 2380)?,
+            etcd: free_address(instance.address(2), 2379)?,
+            etcd_peer: free_address(instance.address(2), 2380)?,
             server,
-            controller_manager: address(instance.address(4), 10257)?,
-            scheduler: address(instance.address(5), 10259)?,
-            folder,
+            controller_manager: free_address(instance.address(4), 10257)?,
+            scheduler: free_address(instance.address(5), 10259)?,
+            work_dir: folder,
             programs,
             options,
             pki,
@@ -103,7 +103,7 @@ impl Layout {
             write_kubeconfig(
                 &layout.kubeconfig(identity),
                 layout.server,
-                &layout.pki.authority_file(),
+                &layout.pki.ca_file(),
                 "default",
                 &json!({ "client-certificate": pair.certificate, "client-key": pair.key }),
             )?;
@@ -114,19 +114,19 @@ impl Layout {
     }
 
     pub(super) fn kubeconfig(&self, identity: Identity) -> PathBuf {
-        self.folder.join(identity.file())
+        self.work_dir.join(identity.file())
     }
 
     pub(super) fn log(&self, component: Component) -> PathBuf {
-        self.folder.join("logs").join(format!("{component}.log"))
+        self.work_dir.join("logs").join(format!("{component}.log"))
     }
 
     pub(super) fn proxy_socket(&self) -> PathBuf {
-        self.folder.join("proxy.sock")
+        self.work_dir.join("proxy.sock")
     }
 
     pub(super) fn audit_log(&self) -> PathBuf {
-        self.folder.join("audit.log")
+        self.work_dir.join("audit.log")
     }
 
     pub(super) fn command(&self, component: Component) -> Command {
@@ -145,7 +145,7 @@ impl Layout {
             .args(["--name=default", "--log-level=warn"])
             // The data is removed with the work directory, so durability is not needed.
             .arg("--unsafe-no-fsync")
-            .arg(flag("data-dir", self.folder.join("etcd").display()))
+            .arg(flag("data-dir", self.work_dir.join("etcd").display()))
             .arg(flag("listen-client-urls", &client))
             .arg(flag("advertise-client-urls", &client))
             .arg(flag("listen-peer-urls", &peer))
@@ -166,12 +166,12 @@ impl Layout {
             .arg("--endpoint-reconciler-type=none")
             .arg(flag("tls-cert-file", self.server_pair.certificate.display()))
             .arg(flag("tls-private-key-file", self.server_pair.key.display()))
-            .arg(flag("client-ca-file", self.pki.authority_file().display()))
-            .arg(flag("requestheader-client-ca-file", self.pki.front_proxy_authority_file().display()))
+            .arg(flag("client-ca-file", self.pki.ca_file().display()))
+            .arg(flag("requestheader-client-ca-file", self.pki.front_proxy_ca_file().display()))
             .arg("--service-account-issuer=https://kubernetes.default.svc")
             .arg(flag("service-account-key-file", self.pki.service_account_public_key_file().display()))
             .arg(flag("service-account-signing-key-file", self.pki.service_account_key_file().display()))
-            .arg(flag("service-cluster-ip-range", SERVICE_ADDRESSES))
+            .arg(flag("service-cluster-ip-range", SERVICE_CIDR))
             .arg("--authorization-mode=Node,RBAC")
             // Needed for `kubectl logs`, because the names of simulated nodes do not resolve.
             .arg("--kubelet-preferred-address-types=InternalIP")
@@ -179,8 +179,8 @@ impl Layout {
             .arg("--shutdown-watch-termination-grace-period=1s")
             .arg("--allow-privileged=true")
             .arg("--profiling=false")
-            .arg(flag("egress-selector-config-file", self.folder.join("egress-selector.yaml").display()))
-            .arg(flag("audit-policy-file", self.folder.join("audit-policy.yaml").display()))
+            .arg(flag("egress-selector-config-file", self.work_dir.join("egress-selector.yaml").display()))
+            .arg(flag("audit-policy-file", self.work_dir.join("audit-policy.yaml").display()))
             .arg(flag("audit-log-path", self.audit_log().display()))
             // Writes each entry before the response is sent, so that a test can read it immediately.
             .arg("--audit-log-mode=blocking")
@@ -204,7 +204,7 @@ impl Layout {
             // Runs each controller under its own ServiceAccount, as in production, so webhooks see who creates a pod.
             .arg("--use-service-account-credentials=true")
             .arg(flag("service-account-private-key-file", self.pki.service_account_key_file().display()))
-            .arg(flag("root-ca-file", self.pki.authority_file().display()))
+            .arg(flag("root-ca-file", self.pki.ca_file().display()))
             // The default of 15 s would slow down the tests.
             .arg("--horizontal-pod-autoscaler-sync-period=1s")
             .args(["--kube-api-qps=200", "--kube-api-burst=400"]);
@@ -274,7 +274,7 @@ impl Layout {
     }
 
     fn write(&self, file: &str, content: &serde_json::Value) -> anyhow::Result<()> {
-        let path = self.folder.join(file);
+        let path = self.work_dir.join(file);
         std::fs::write(&path, content.to_string()).with_context(|| format!("cannot write {}", path.display()))
     }
 }
@@ -295,7 +295,7 @@ fn flag(name: &str, value: impl fmt::Display) -> String {
 }
 
 /// Returns the usual port, or a free port if another process listens on the usual one on all addresses.
-fn address(ip: Ipv4Addr, usual: u16) -> anyhow::Result<SocketAddr> {
+fn free_address(ip: Ipv4Addr, usual: u16) -> anyhow::Result<SocketAddr> {
     let listener = TcpListener::bind((ip, usual))
         .or_else(|_| TcpListener::bind((ip, 0)))
         .with_context(|| format!("cannot listen on {ip}"))?;

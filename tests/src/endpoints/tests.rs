@@ -18,7 +18,7 @@ fn slice(conditions: &[serde_json::Value]) -> EndpointSlice {
 }
 
 #[test]
-fn ready_ones_come_first_then_those_that_serve_while_they_terminate() {
+fn prefers_ready_endpoints_over_serving_terminating_ones() {
     let ready = json!({ "ready": true, "serving": true, "terminating": false });
     let unready = json!({ "ready": false, "serving": false, "terminating": false });
     let going = json!({ "ready": false, "serving": true, "terminating": true });
@@ -31,7 +31,7 @@ fn ready_ones_come_first_then_those_that_serve_while_they_terminate() {
         ("no conditions mean ready", vec![json!({}), ready], vec!["pod-0", "pod-1"]),
     ] {
         let slices = [slice(&conditions)];
-        let endpoints = of_slices(slices.iter(), "http");
+        let endpoints = from_slices(slices.iter(), "http");
         let mut chosen: Vec<&str> =
             (0..4).filter_map(|turn| choose(&endpoints, turn)).map(|endpoint| endpoint.pod.as_str()).collect();
         chosen.sort_unstable();
@@ -41,8 +41,8 @@ fn ready_ones_come_first_then_those_that_serve_while_they_terminate() {
 }
 
 #[test]
-fn a_port_is_known_by_its_name() {
+fn port_is_selected_by_name() {
     let slices = [slice(&[json!({})])];
-    assert_eq!(of_slices(slices.iter(), "http")[0].port, 8080);
-    assert_eq!(of_slices(slices.iter(), "metrics"), []);
+    assert_eq!(from_slices(slices.iter(), "http")[0].port, 8080);
+    assert_eq!(from_slices(slices.iter(), "metrics"), []);
 }

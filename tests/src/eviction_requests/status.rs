@@ -26,7 +26,7 @@ const COMPLETED: &str = "Completed";
 const HEARTBEAT_DEADLINE: SignedDuration = SignedDuration::from_mins(20);
 
 /// Minimum interval between heartbeats.
-const LEAST_PAUSE: SignedDuration = SignedDuration::from_secs(20);
+const MIN_HEARTBEAT_INTERVAL: SignedDuration = SignedDuration::from_secs(20);
 
 /// The controller's inputs other than the Eviction.
 pub(super) struct Observed<'a> {
@@ -43,7 +43,7 @@ pub(super) fn target(eviction: &Eviction) -> Option<(&str, &str)> {
 }
 
 /// Returns whether the Eviction has succeeded or failed.
-fn is_over(eviction: &Eviction) -> bool {
+fn is_finished(eviction: &Eviction) -> bool {
     is_true(eviction, "Failed") || is_true(eviction, "TargetEvicted")
 }
 
@@ -77,7 +77,7 @@ pub(super) fn labels(eviction: &Eviction) -> BTreeMap<String, String> {
 
 /// Returns the next status, or `None` if it is unchanged.
 pub(super) fn next(eviction: &Eviction, observed: &Observed<'_>) -> Option<EvictionStatus> {
-    if is_over(eviction) {
+    if is_finished(eviction) {
         return None;
     }
     let before = eviction.status.clone().unwrap_or_default();
@@ -85,7 +85,7 @@ pub(super) fn next(eviction: &Eviction, observed: &Observed<'_>) -> Option<Evict
     status.requesters = Some(requesters(eviction, observed.requests));
     let withdrawn = status.requesters.iter().flatten().all(|requester| requester.intent == WITHDRAWN);
     if status.target_responders.as_ref().is_none_or(Vec::is_empty) {
-        name_responders(&mut status, observed.pod);
+        init_responders(&mut status, observed.pod);
     }
     let phase = observed.pod.and_then(|pod| pod.status.as_ref()?.phase.as_deref());
     let end = match (observed.pod, phase) {
@@ -94,10 +94,10 @@ pub(super) fn next(eviction: &Eviction, observed: &Observed<'_>) -> Option<Evict
         _ => None,
     };
     if let Some(reason) = end {
-        evicted(&mut status, reason, observed.now);
+        mark_evicted(&mut status, reason, observed.now);
     } else if withdrawn {
         finish_active(&mut status, CANCELED);
-        conclude(&mut status, ("True", "CanceledDueToNoRequesters"), ("False", "EvictionFailed"), observed.now);
+        set_conditions(&mut status, ("True", "CanceledDueToNoRequesters"), ("False", "EvictionFailed"), observed.now);
     } else {
         advance(&mut status, observed.now);
     }
@@ -122,38 +122,38 @@ fn requesters(eviction: &Eviction, requests: &[EvictionRequest]) -> Vec<Requeste
     all.into_iter().map(|(name, intent)| Requester { name: name.to_owned(), intent: intent.to_owned() }).collect()
 }
 
-fn name_responders(status: &mut EvictionStatus, pod: Option<&Pod>) {
+fn init_responders(status: &mut EvictionStatus, pod: Option<&Pod>) {
     let of_pod = pod.and_then(|pod| pod.spec.as_ref()?.eviction_responders.clone()).unwrap_or_default();
     let named =
         of_pod.into_iter().map(|one| (one.name, one.priority)).chain([(IMPERATIVE.into(), IMPERATIVE_PRIORITY)]);
     let mut targets: Vec<_> =
         named.map(|(name, priority)| TargetResponder { name, priority, state: INACTIVE.into() }).collect();
-    targets.sort_by_key(|one| (-one.priority, order(&one.name)));
+    targets.sort_by_key(|one| (-one.priority, sort_key(&one.name)));
     let responders = targets.iter().map(|one| ResponderStatus { name: one.name.clone(), ..ResponderStatus::default() });
     status.responders = Some(responders.collect());
     status.target_responders = Some(targets);
 }
 
 /// Returns the sort key for responders of equal priority: the domain's labels from the top level down, then the key.
-fn order(name: &str) -> (Vec<String>, String) {
+fn sort_key(name: &str) -> (Vec<String>, String) {
     let (domain, key) = name.split_once('/').unwrap_or((name, ""));
     (domain.split('.').rev().map(str::to_owned).collect(), key.to_owned())
 }
 
-fn report_of<'a>(status: &'a mut EvictionStatus, name: &str) -> Option<&'a mut ResponderStatus> {
+fn responder_status<'a>(status: &'a mut EvictionStatus, name: &str) -> Option<&'a mut ResponderStatus> {
     status.responders.as_mut()?.iter_mut().find(|one| one.name == name)
 }
 
 /// Activates the next responder if the active one has completed or missed its heartbeat deadline.
 fn advance(status: &mut EvictionStatus, now: Timestamp) {
-    await_end(status, now);
+    mark_awaiting(status, now);
     let targets = status.target_responders.clone().unwrap_or_default();
     let current = targets.iter().position(|one| one.state == ACTIVE);
     let Some(at) = current else {
         activate(status, 0, now);
         return;
     };
-    let report = report_of(status, &targets[at].name).cloned().unwrap_or_default();
+    let report = responder_status(status, &targets[at].name).cloned().unwrap_or_default();
     let last = report.heartbeat_time.or(report.start_time).map_or(now, |time| time.0);
     let end = if report.completion_time.is_some() {
         COMPLETED
@@ -166,7 +166,7 @@ fn advance(status: &mut EvictionStatus, now: Timestamp) {
     if at + 1 < targets.len() {
         activate(status, at + 1, now);
     } else {
-        conclude(status, ("True", "NoFurtherResponder"), ("False", "EvictionFailed"), now);
+        set_conditions(status, ("True", "NoFurtherResponder"), ("False", "EvictionFailed"), now);
     }
 }
 
@@ -174,7 +174,7 @@ fn activate(status: &mut EvictionStatus, at: usize, now: Timestamp) {
     let Some(target) = status.target_responders.as_mut().and_then(|targets| targets.get_mut(at)) else { return };
     ACTIVE.clone_into(&mut target.state);
     let name = target.name.clone();
-    if let Some(report) = report_of(status, &name) {
+    if let Some(report) = responder_status(status, &name) {
         report.start_time = Some(Time(now));
     }
 }
@@ -187,27 +187,27 @@ fn finish_active(status: &mut EvictionStatus, state: &str) {
 
 /// Records that the pod is gone. The active responder is `Completed` if it reported completion, which the last
 /// responder does here. Any other is `Interrupted`, the only documented state for ending before the final report.
-fn evicted(status: &mut EvictionStatus, reason: &str, now: Timestamp) {
+fn mark_evicted(status: &mut EvictionStatus, reason: &str, now: Timestamp) {
     let active = status.target_responders.iter().flatten().find(|one| one.state == ACTIVE).map(|one| one.name.clone());
     if let Some(name) = active {
-        let report = report_of(status, &name).cloned().unwrap_or_default();
+        let report = responder_status(status, &name).cloned().unwrap_or_default();
         if name == IMPERATIVE && report.completion_time.is_none() {
             // This needs a separate write, because only an active responder's status can be changed.
-            if let Some(report) = report_of(status, &name) {
+            if let Some(report) = responder_status(status, &name) {
                 report.completion_time = Some(Time(now));
             }
             return;
         }
         finish_active(status, if report.completion_time.is_some() { COMPLETED } else { INTERRUPTED });
     }
-    conclude(status, ("False", "Succeeded"), ("True", reason), now);
+    set_conditions(status, ("False", "Succeeded"), ("True", reason), now);
 }
 
-fn await_end(status: &mut EvictionStatus, now: Timestamp) {
-    conclude(status, ("False", "AwaitingEviction"), ("False", "AwaitingEviction"), now);
+fn mark_awaiting(status: &mut EvictionStatus, now: Timestamp) {
+    set_conditions(status, ("False", "AwaitingEviction"), ("False", "AwaitingEviction"), now);
 }
 
-fn conclude(status: &mut EvictionStatus, failed: (&str, &str), evicted: (&str, &str), now: Timestamp) {
+fn set_conditions(status: &mut EvictionStatus, failed: (&str, &str), evicted: (&str, &str), now: Timestamp) {
     let before = status.conditions.take().unwrap_or_default();
     let condition = |kind: &str, (value, reason): (&str, &str)| {
         let same = before.iter().find(|one| one.type_ == kind && one.status == value);
@@ -224,10 +224,10 @@ fn conclude(status: &mut EvictionStatus, failed: (&str, &str), evicted: (&str, &
 }
 
 /// Returns the status after the last responder's eviction was denied, or `None` if its last heartbeat is too recent.
-pub(super) fn refused(eviction: &Eviction, message: &str, now: Timestamp) -> Option<EvictionStatus> {
+pub(super) fn after_denial(eviction: &Eviction, message: &str, now: Timestamp) -> Option<EvictionStatus> {
     let mut status = eviction.status.clone()?;
-    let report = report_of(&mut status, IMPERATIVE)?;
-    if report.heartbeat_time.as_ref().is_some_and(|last| now.duration_since(last.0) < LEAST_PAUSE) {
+    let report = responder_status(&mut status, IMPERATIVE)?;
+    if report.heartbeat_time.as_ref().is_some_and(|last| now.duration_since(last.0) < MIN_HEARTBEAT_INTERVAL) {
         return None;
     }
     report.heartbeat_time = Some(Time(now));

@@ -20,7 +20,7 @@ fn write(second: i64, user: &str, verb: &str, resource: &str, code: u16) -> Writ
 }
 
 #[test]
-fn refusals_and_the_time_between_them_are_told_by_evictor() {
+fn denials_and_retry_intervals_are_grouped_by_client() {
     let eviction = |second, user, code| write(second, user, "create", "pods/eviction", code);
     let asked = collect(&[
         eviction(0, "alice", 429),
@@ -32,16 +32,16 @@ fn refusals_and_the_time_between_them_are_told_by_evictor() {
         write(12, "carol", "delete", "pods", 200),
     ]);
     let [alice, bob] = asked.as_slice() else { panic!("{asked:?}") };
-    assert_eq!((alice.answers.len(), alice.refused(), alice.passed()), (4, 2, true));
+    assert_eq!((alice.answers.len(), alice.denials(), alice.was_allowed()), (4, 2, true));
     assert_eq!(alice.agent, "kubectl");
     assert_eq!(alice.waited(), SignedDuration::from_secs(7));
-    assert_eq!(alice.when_refused(), "asked again after 2.0 to 5.0 s");
-    assert_eq!((bob.passed(), bob.waited()), (false, SignedDuration::ZERO));
-    assert_eq!(bob.when_refused(), "did not ask again, deleted the pod unasked");
+    assert_eq!(alice.reaction_to_denial(), "asked again after 2.0 to 5.0 s");
+    assert_eq!((bob.was_allowed(), bob.waited()), (false, SignedDuration::ZERO));
+    assert_eq!(bob.reaction_to_denial(), "did not ask again, deleted the pod unasked");
 }
 
 #[test]
-fn the_table_has_a_line_for_each() {
+fn table_has_one_row_per_client_and_pod() {
     let asked = collect(&[write(0, "system:serviceaccount:a:b", "create", "pods/eviction", 201)]);
     let table = Table(&asked).to_string();
     let expected = "who            pod  asked  refused  waited  passed  when refused\n\

@@ -113,10 +113,10 @@ impl<'a> Pool<'a> {
     /// # Errors
     /// If the API server rejects the patch.
     pub async fn consolidate(&self, policy: Consolidation, after: Duration) -> anyhow::Result<()> {
-        self.disrupt(&disruption(policy, after)).await
+        self.patch_disruption(&disruption(policy, after)).await
     }
 
-    async fn disrupt(&self, disruption: &Value) -> anyhow::Result<()> {
+    async fn patch_disruption(&self, disruption: &Value) -> anyhow::Result<()> {
         let patch = Patch::Merge(json!({ "spec": { "disruption": disruption } }));
         let pools: Api<DynamicObject> = Api::all_with(self.ns.client(), &node_pools());
         let patched = pools.patch(self.ns.name(), &PatchParams::default(), &patch).await;
@@ -128,13 +128,13 @@ impl<'a> Pool<'a> {
     ///
     /// # Errors
     /// If the API server rejects the patch.
-    pub async fn close_for_now(&self) -> anyhow::Result<()> {
+    pub async fn block_disruption_temporarily(&self) -> anyhow::Result<()> {
         let mut disruption = disruption(Consolidation::WhenEmptyOrUnderutilized, Duration::ZERO);
         let today = clock::now().strftime("0 0 %-d %-m *").to_string();
         // Two days, in case the test runs past midnight.
         let closed = json!({ "nodes": "0", "schedule": today, "duration": "48h" });
         disruption["budgets"].as_array_mut().into_iter().for_each(|budgets| budgets.push(closed.clone()));
-        self.disrupt(&disruption).await
+        self.patch_disruption(&disruption).await
     }
 
     /// Returns the pool's nodes, sorted by name.
@@ -152,7 +152,7 @@ impl<'a> Pool<'a> {
     ///
     /// # Errors
     /// If that does not happen `within` the timeout.
-    pub async fn initialized(&self, count: usize, within: Duration) -> anyhow::Result<Vec<String>> {
+    pub async fn wait_until_initialized(&self, count: usize, within: Duration) -> anyhow::Result<Vec<String>> {
         let claims: Api<DynamicObject> = Api::all_with(self.ns.client(), &node_claims());
         let of_pool = ListParams::default().labels(&format!("{POOL_LABEL}={}", self.ns.name()));
         self.ns

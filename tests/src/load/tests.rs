@@ -1,23 +1,23 @@
 use super::*;
 
 #[test]
-fn the_longest_gap_lies_between_good_answers_or_after_the_last() {
+fn longest_gap_is_between_successes_or_after_the_last() {
     let began = Instant::now();
     let at = |millis: u64| began + Duration::from_millis(millis);
-    let mut count = Count { served: Served::default(), began, last_ok: None };
-    assert_eq!(count.until(at(900)).longest_gap, Duration::ZERO, "nothing was served yet");
+    let mut count = Recorder { served: LoadStats::default(), began, last_ok: None };
+    assert_eq!(count.stats_at(at(900)).longest_gap, Duration::ZERO, "nothing was served yet");
     for millis in [1000, 1100, 1900, 2000] {
-        count.ok(at(millis));
+        count.record_success(at(millis));
     }
-    assert_eq!(count.until(at(2100)).longest_gap, Duration::from_millis(800));
-    assert_eq!(count.until(at(5000)).longest_gap, Duration::from_secs(3));
-    count.ok(at(1950));
-    assert_eq!(count.until(at(2100)).longest_gap, Duration::from_millis(800), "responses may arrive out of order");
+    assert_eq!(count.stats_at(at(2100)).longest_gap, Duration::from_millis(800));
+    assert_eq!(count.stats_at(at(5000)).longest_gap, Duration::from_secs(3));
+    count.record_success(at(1950));
+    assert_eq!(count.stats_at(at(2100)).longest_gap, Duration::from_millis(800), "responses may arrive out of order");
 }
 
 #[test]
 fn every_failure_is_counted_under_its_reason() {
-    let mut served = Served::default();
+    let mut served = LoadStats::default();
     let kinds = [
         Failure::NoEndpoint,
         Failure::Refused,
@@ -27,7 +27,7 @@ fn every_failure_is_counted_under_its_reason() {
         Failure::BadStatus,
     ];
     for (second, what) in kinds.into_iter().enumerate() {
-        served.count(Failed { at: Duration::from_secs(second as u64), what, pod: "p".into() });
+        served.record_failure(FailedRequest { at: Duration::from_secs(second as u64), what, pod: "p".into() });
     }
     assert_eq!(served.failed(), 6);
     assert_eq!(served.refused, 2);

@@ -3,7 +3,7 @@ use super::*;
 const TEXT: &str = "# TYPE looks counter\nlooks{kind=\"a\"} 2\nlooks{kind=\"b\"} 3\nlooks_seconds 7\nsize 1.5e3\n";
 
 #[test]
-fn series_of_one_metric_are_summed_and_no_others() {
+fn sums_only_the_series_of_the_named_metric() {
     for (name, labels, expected) in
         [("looks", "", 5.0), ("looks", "kind=\"b\"", 3.0), ("size", "", 1500.0), ("look", "", 0.0)]
     {
@@ -13,6 +13,6 @@ fn series_of_one_metric_are_summed_and_no_others() {
 }
 
 #[test]
-fn a_value_that_is_no_number_is_an_error() {
+fn non_numeric_value_is_an_error() {
     assert!(sum("looks many", "looks", "").is_err());
 }

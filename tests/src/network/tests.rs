@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn addresses_are_unique_until_given_back_and_then_used_last() {
+fn addresses_are_unique_and_freed_ones_are_reused_last() {
     let network = Network::new(7);
     let first = network.allocate().unwrap();
     assert_eq!(first, Ipv4Addr::new(10, 7, 1, 1));
@@ -12,7 +12,7 @@ fn addresses_are_unique_until_given_back_and_then_used_last() {
 }
 
 #[test]
-fn every_address_is_handed_out_before_it_runs_out() {
+fn every_address_is_allocated_before_allocation_fails() {
     let network = Network::new(7);
     let all: HashSet<Ipv4Addr> = (0..BLOCKS * HOSTS).map(|_| network.allocate().unwrap()).collect();
     assert_eq!(all.len(), (BLOCKS * HOSTS) as usize);
@@ -23,26 +23,26 @@ fn every_address_is_handed_out_before_it_runs_out() {
 }
 
 #[test]
-fn a_pod_is_reached_on_its_loopback_twin_and_others_directly() {
+fn only_pod_addresses_resolve_to_loopback() {
     let network = Network::new(7);
     for (address, expected) in
         [([10, 7, 1, 2], [127, 7, 1, 2]), ([10, 8, 1, 2], [10, 8, 1, 2]), ([127, 0, 0, 1], [127, 0, 0, 1])]
     {
-        let reached = network.reach(Ipv4Addr::from(address), 8080);
+        let reached = network.resolve(Ipv4Addr::from(address), 8080);
         assert_eq!(reached, SocketAddr::from((expected, 8080)));
     }
 }
 
 #[test]
-fn a_port_taken_on_every_address_of_the_machine_is_moved() {
+fn port_in_use_on_all_addresses_is_remapped() {
     let taken = TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0)).unwrap();
     let port = taken.local_addr().unwrap().port();
     let network = Network::new(251);
     let pod = network.allocate().unwrap();
     let listener = network.listen(pod, port).unwrap();
-    let reached = network.reach(pod, port);
+    let reached = network.resolve(pod, port);
     assert_eq!(reached, listener.local_addr().unwrap());
     assert_ne!(reached.port(), port);
     network.release(pod);
-    assert_eq!(network.reach(pod, port).port(), port, "the next pod with this address starts afresh");
+    assert_eq!(network.resolve(pod, port).port(), port, "the next pod with this address starts afresh");
 }

@@ -15,50 +15,50 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::pod::States;
-use super::status::{Ended, Phase, Run};
+use super::status::{Phase, Run, Termination};
 use super::{Host, READY_AFTER, WEB_IMAGE, program, web};
 use crate::clock;
 
 /// Delay before a container's second restart, which then doubles. A kubelet starts at 10 s, which is too slow for
 /// tests.
-const FIRST_RESTART_PAUSE: Duration = Duration::from_secs(1);
+const INITIAL_RESTART_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Maximum delay between restarts. A kubelet's is 5 minutes.
-const LONGEST_RESTART_PAUSE: Duration = Duration::from_secs(10);
+const MAX_RESTART_BACKOFF: Duration = Duration::from_secs(10);
 
 /// The time a kubelet allows between SIGTERM and SIGKILL if preStop has used up the grace period.
-const LEAST_GRACE: Duration = Duration::from_secs(2);
+const MIN_GRACE: Duration = Duration::from_secs(2);
 
 /// The channels through which a pod's task controls its containers.
 #[derive(Debug, Clone)]
-pub(super) struct Orders {
+pub(super) struct Controls {
     /// The end of the grace period, set once the pod is terminating.
     pub(super) stop: watch::Receiver<Option<Instant>>,
     /// Sends SIGKILL to the running containers.
     pub(super) crash: Arc<Notify>,
     /// Requests for containers to exit as if they had finished.
-    pub(super) exits: Arc<Exits>,
+    pub(super) exits: Arc<ExitRequests>,
 }
 
 /// Requested exit codes, by container name. Each is used once, so a restarted container keeps running.
 #[derive(Debug, Default)]
-pub(super) struct Exits {
-    asked: Mutex<BTreeMap<String, i32>>,
+pub(super) struct ExitRequests {
+    pending: Mutex<BTreeMap<String, i32>>,
     changed: Notify,
 }
 
-impl Exits {
-    pub(super) fn ask(&self, containers: impl IntoIterator<Item = String>, exit_code: i32) {
-        self.asked.lock().extend(containers.into_iter().map(|container| (container, exit_code)));
+impl ExitRequests {
+    pub(super) fn request(&self, containers: impl IntoIterator<Item = String>, exit_code: i32) {
+        self.pending.lock().extend(containers.into_iter().map(|container| (container, exit_code)));
         self.changed.notify_waiters();
     }
 
-    async fn of(&self, container: &str) -> i32 {
+    async fn wait_for(&self, container: &str) -> i32 {
         loop {
             let mut changed = std::pin::pin!(self.changed.notified());
             // Subscribe before checking, so that a request made after the check is not missed.
             changed.as_mut().enable();
-            let asked = self.asked.lock().remove(container);
+            let asked = self.pending.lock().remove(container);
             match asked {
                 Some(exit_code) => return exit_code,
                 None => changed.await,
@@ -68,14 +68,14 @@ impl Exits {
 }
 
 /// The context for running one container of a pod.
-pub(super) struct Playing {
+pub(super) struct ContainerRunner {
     pub(super) host: Arc<Host>,
     pub(super) pod: Arc<Pod>,
     pub(super) spec: Container,
     pub(super) address: Ipv4Addr,
     index: usize,
     states: Arc<States>,
-    orders: Orders,
+    controls: Controls,
 }
 
 /// Starts a pod's containers. The future completes when all have terminated permanently. Dropping it kills them.
@@ -84,22 +84,22 @@ pub(super) fn start_all(
     pod: &Arc<Pod>,
     address: Ipv4Addr,
     states: &Arc<States>,
-    orders: &Orders,
+    orders: &Controls,
 ) -> impl Future<Output = ()> + Send + use<> {
     let containers = pod.spec.iter().flat_map(|spec| &spec.containers).cloned();
     let tasks: Vec<AbortOnDropHandle<()>> = containers
         .enumerate()
         .map(|(index, spec)| {
-            let playing = Playing {
+            let playing = ContainerRunner {
                 host: host.clone(),
                 pod: pod.clone(),
                 spec,
                 address,
                 index,
                 states: states.clone(),
-                orders: orders.clone(),
+                controls: orders.clone(),
             };
-            AbortOnDropHandle::new(tokio::spawn(playing.live()))
+            AbortOnDropHandle::new(tokio::spawn(playing.run_with_restarts()))
         })
         .collect();
     async move {
@@ -107,14 +107,14 @@ pub(super) fn start_all(
     }
 }
 
-impl Playing {
-    async fn live(self) {
+impl ContainerRunner {
+    async fn run_with_restarts(self) {
         let mut pause = Duration::ZERO;
         loop {
             let began = clock::time();
             let ended = self.run().await;
             let run = Run { started: began, finished: clock::time(), ended };
-            let again = self.orders.stop.borrow().is_none() && self.restarts_after(run.ended.exit_code);
+            let again = self.controls.stop.borrow().is_none() && self.restarts_after(run.ended.exit_code);
             if !again {
                 self.states.update(self.index, |state| {
                     state.ready = false;
@@ -133,15 +133,15 @@ impl Playing {
             });
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
-                _ = self.stop_is_asked() => {}
+                _ = self.wait_for_stop() => {}
             }
-            pause = (pause * 2).clamp(FIRST_RESTART_PAUSE, LONGEST_RESTART_PAUSE);
+            pause = (pause * 2).clamp(INITIAL_RESTART_BACKOFF, MAX_RESTART_BACKOFF);
         }
     }
 
-    async fn run(&self) -> Ended {
-        if self.orders.stop.borrow().is_some() {
-            return Ended::with_code(0);
+    async fn run(&self) -> Termination {
+        if self.controls.stop.borrow().is_some() {
+            return Termination::with_code(0);
         }
         let image = self.spec.image.as_deref().unwrap_or_default();
         let program = self.host.programs.read().get(short_name(image)).cloned();
@@ -155,11 +155,11 @@ impl Playing {
     }
 
     /// Runs a container that only becomes Ready.
-    async fn idle(&self) -> Ended {
-        self.running();
-        let mut end = std::pin::pin!(self.end());
+    async fn idle(&self) -> Termination {
+        self.set_running();
+        let mut end = std::pin::pin!(self.wait_for_exit());
         tokio::select! {
-            () = self.time_to_be_ready() => self.ready(true),
+            () = self.wait_for_ready_delay() => self.set_ready(true),
             ended = &mut end => return ended,
         }
         end.await
@@ -184,7 +184,7 @@ impl Playing {
     }
 
     /// Marks the container as running but not yet Ready.
-    pub(super) fn running(&self) {
+    pub(super) fn set_running(&self) {
         let started = clock::time();
         self.states.update(self.index, |state| {
             state.ready = false;
@@ -193,19 +193,19 @@ impl Playing {
     }
 
     /// Marks the container as waiting, with the reason.
-    pub(super) fn waiting(&self, reason: &'static str, message: String) {
+    pub(super) fn set_waiting(&self, reason: &'static str, message: String) {
         self.states.update(self.index, |state| {
             state.ready = false;
             state.phase = Phase::Waiting { reason, message };
         });
     }
 
-    pub(super) fn ready(&self, ready: bool) {
+    pub(super) fn set_ready(&self, ready: bool) {
         self.states.update(self.index, |state| state.ready = ready);
     }
 
     /// Waits for the delay in the pod's `ready-after` annotation, which can be infinite.
-    pub(super) async fn time_to_be_ready(&self) {
+    pub(super) async fn wait_for_ready_delay(&self) {
         match self.pod.annotations().get(READY_AFTER).map(String::as_str) {
             None => {}
             Some(text) => match parse_duration(text) {
@@ -216,22 +216,22 @@ impl Playing {
     }
 
     /// Waits until a simulated container must terminate: it is killed, asked to exit, or stopped after preStop.
-    pub(super) async fn end(&self) -> Ended {
+    pub(super) async fn wait_for_exit(&self) -> Termination {
         tokio::select! {
-            _ = self.sigterm() => Ended::with_code(0),
-            () = self.crash() => Ended::with_code(137),
-            exit_code = self.orders.exits.of(&self.spec.name) => Ended::with_code(exit_code),
+            _ = self.sigterm() => Termination::with_code(0),
+            () = self.crash() => Termination::with_code(137),
+            exit_code = self.controls.exits.wait_for(&self.spec.name) => Termination::with_code(exit_code),
         }
     }
 
     /// Waits until a crash is requested.
     pub(super) async fn crash(&self) {
-        self.orders.crash.notified().await;
+        self.controls.crash.notified().await;
     }
 
     /// Waits until SIGTERM is due, after preStop. Returns the deadline for SIGKILL.
     pub(super) async fn sigterm(&self) -> Deadline {
-        let mut deadline = self.stop_is_asked().await;
+        let mut deadline = self.wait_for_stop().await;
         let lifecycle = self.spec.lifecycle.as_ref();
         let pre_stop = lifecycle
             .and_then(|lifecycle| lifecycle.pre_stop.as_ref())
@@ -242,13 +242,13 @@ impl Playing {
                 () = tokio::time::sleep(Duration::from_secs(pre_stop as u64)) => {}
                 () = deadline.passed() => {}
             }
-            deadline.not_before = Some(Instant::now() + LEAST_GRACE);
+            deadline.not_before = Some(Instant::now() + MIN_GRACE);
         }
         deadline
     }
 
-    async fn stop_is_asked(&self) -> Deadline {
-        let mut stop = self.orders.stop.clone();
+    async fn wait_for_stop(&self) -> Deadline {
+        let mut stop = self.controls.stop.clone();
         if stop.wait_for(Option::is_some).await.is_err() {
             // The pod's task is ending, which also aborts this task.
             std::future::pending::<()>().await;

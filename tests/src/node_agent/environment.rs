@@ -12,10 +12,10 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{ConfigMap, EnvFromSource, EnvVar, EnvVarSource, Pod, Secret};
 use kube::ResourceExt as _;
 
-use super::container::Playing;
+use super::container::ContainerRunner;
 
 /// The wildcard listen address.
-const EVERYBODY: &str = "0.0.0.0";
+const WILDCARD_ADDRESS: &str = "0.0.0.0";
 
 /// The local directory for each of a container's mount paths.
 #[derive(Debug, Default)]
@@ -41,10 +41,10 @@ impl Mounts {
         let mut previous = None;
         while let Some(next) = rest.chars().next() {
             // A match must not be preceded or followed by a file name character.
-            let starts = next == '/' && !previous.is_some_and(is_of_a_name);
+            let starts = next == '/' && !previous.is_some_and(is_file_name_char);
             let hit = self.0.iter().filter(|_| starts).find_map(|(path, folder)| {
                 let after = rest.strip_prefix(path.as_str())?;
-                (!after.starts_with(is_of_a_name)).then_some((after, path, folder))
+                (!after.starts_with(is_file_name_char)).then_some((after, path, folder))
             });
             if let Some((after, path, folder)) = hit {
                 translated.push_str(&folder.to_string_lossy());
@@ -60,7 +60,7 @@ impl Mounts {
     }
 }
 
-fn is_of_a_name(c: char) -> bool {
+fn is_file_name_char(c: char) -> bool {
     c.is_alphanumeric() || matches!(c, '.' | '_' | '-')
 }
 
@@ -99,9 +99,9 @@ pub(super) fn replace_listeners(
 ) -> anyhow::Result<String> {
     let mut replaced = String::with_capacity(text.len());
     let mut rest = text;
-    while let Some(at) = rest.find(EVERYBODY) {
+    while let Some(at) = rest.find(WILDCARD_ADDRESS) {
         replaced.push_str(&rest[..at]);
-        let after = &rest[at + EVERYBODY.len()..];
+        let after = &rest[at + WILDCARD_ADDRESS.len()..];
         let digits = after
             .strip_prefix(':')
             .map(|port| &port[..port.find(|c: char| !c.is_ascii_digit()).unwrap_or(port.len())])
@@ -110,7 +110,7 @@ pub(super) fn replace_listeners(
             replaced.push_str(&listen(port)?.to_string());
             rest = &after[1 + digits.len()..];
         } else {
-            replaced.push_str(EVERYBODY);
+            replaced.push_str(WILDCARD_ADDRESS);
             rest = after;
         }
     }
@@ -120,7 +120,7 @@ pub(super) fn replace_listeners(
 
 /// Builds the container's environment from `defaults`, then the pod spec. A variable can refer to earlier variables.
 pub(super) async fn variables(
-    playing: &Playing,
+    playing: &ContainerRunner,
     defaults: &[(String, String)],
 ) -> anyhow::Result<BTreeMap<String, String>> {
     let mut variables: BTreeMap<String, String> = defaults.iter().cloned().collect();
@@ -140,15 +140,15 @@ pub(super) async fn variables(
 }
 
 /// Returns all values of a ConfigMap or a Secret.
-async fn values_of(playing: &Playing, source: &EnvFromSource) -> anyhow::Result<BTreeMap<String, String>> {
+async fn values_of(playing: &ContainerRunner, source: &EnvFromSource) -> anyhow::Result<BTreeMap<String, String>> {
     if let Some(from) = &source.config_map_ref {
         let map = playing.api::<ConfigMap>().get_opt(&from.name).await?;
         let data = map.map(|map| map.data.unwrap_or_default());
-        present(data, from.optional, &format!("ConfigMap {}", from.name)).map(Option::unwrap_or_default)
+        require_unless_optional(data, from.optional, &format!("ConfigMap {}", from.name)).map(Option::unwrap_or_default)
     } else if let Some(from) = &source.secret_ref {
         let secret = playing.api::<Secret>().get_opt(&from.name).await?;
         let data = secret.map(|secret| secret.data.unwrap_or_default());
-        let data = present(data, from.optional, &format!("Secret {}", from.name))?.unwrap_or_default();
+        let data = require_unless_optional(data, from.optional, &format!("Secret {}", from.name))?.unwrap_or_default();
         let text = |bytes: ByteString| String::from_utf8_lossy(&bytes.0).into_owned();
         Ok(data.into_iter().map(|(key, value)| (key, text(value))).collect())
     } else {
@@ -157,7 +157,7 @@ async fn values_of(playing: &Playing, source: &EnvFromSource) -> anyhow::Result<
 }
 
 async fn value_of(
-    playing: &Playing,
+    playing: &ContainerRunner,
     variable: &EnvVar,
     known: &BTreeMap<String, String>,
 ) -> anyhow::Result<Option<String>> {
@@ -167,23 +167,23 @@ async fn value_of(
     }
 }
 
-async fn value_from(playing: &Playing, source: &EnvVarSource) -> anyhow::Result<Option<String>> {
+async fn value_from(playing: &ContainerRunner, source: &EnvVarSource) -> anyhow::Result<Option<String>> {
     if let Some(field) = &source.field_ref {
-        return field_of(&playing.pod, &field.field_path, playing).map(Some);
+        return downward_api_field(&playing.pod, &field.field_path, playing).map(Some);
     }
     if let Some(key) = &source.config_map_key_ref {
         let value = playing.api::<ConfigMap>().get_opt(&key.name).await?.and_then(|map| map.data?.remove(&key.key));
-        return present(value, key.optional, &format!("key {} of ConfigMap {}", key.key, key.name));
+        return require_unless_optional(value, key.optional, &format!("key {} of ConfigMap {}", key.key, key.name));
     }
     if let Some(key) = &source.secret_key_ref {
         let value = playing.api::<Secret>().get_opt(&key.name).await?.and_then(|secret| secret.data?.remove(&key.key));
         let value = value.map(|bytes| String::from_utf8_lossy(&bytes.0).into_owned());
-        return present(value, key.optional, &format!("key {} of Secret {}", key.key, key.name));
+        return require_unless_optional(value, key.optional, &format!("key {} of Secret {}", key.key, key.name));
     }
     bail!("the node agent does not support this kind of valueFrom: {source:?}")
 }
 
-fn present<T>(value: Option<T>, optional: Option<bool>, what: &str) -> anyhow::Result<Option<T>> {
+fn require_unless_optional<T>(value: Option<T>, optional: Option<bool>, what: &str) -> anyhow::Result<Option<T>> {
     if value.is_none() && optional != Some(true) {
         bail!("{what} does not exist");
     }
@@ -191,7 +191,7 @@ fn present<T>(value: Option<T>, optional: Option<bool>, what: &str) -> anyhow::R
 }
 
 /// Returns a downward API field. The pod IP is the `10.A.x.y` address that others use to reach the pod.
-pub(super) fn field_of(pod: &Pod, path: &str, playing: &Playing) -> anyhow::Result<String> {
+pub(super) fn downward_api_field(pod: &Pod, path: &str, playing: &ContainerRunner) -> anyhow::Result<String> {
     let spec = pod.spec.as_ref();
     let value = match path {
         "metadata.name" => pod.metadata.name.clone(),

@@ -48,15 +48,15 @@ pub(super) struct Writers(Arc<Mutex<HashMap<PathBuf, usize>>>);
 
 /// A guard that is held while a process writes to a log.
 #[derive(Debug)]
-pub(super) struct Writing {
+pub(super) struct WriterGuard {
     writers: Writers,
     log: PathBuf,
 }
 
 impl Writers {
-    pub(super) fn begin(&self, log: PathBuf) -> Writing {
+    pub(super) fn begin(&self, log: PathBuf) -> WriterGuard {
         *self.0.lock().entry(log.clone()).or_default() += 1;
-        Writing { writers: self.clone(), log }
+        WriterGuard { writers: self.clone(), log }
     }
 
     fn is_written(&self, log: &Path) -> bool {
@@ -64,7 +64,7 @@ impl Writers {
     }
 }
 
-impl Drop for Writing {
+impl Drop for WriterGuard {
     fn drop(&mut self) {
         let mut writers = self.writers.0.lock();
         if let Some(count) = writers.get_mut(&self.log) {
@@ -105,7 +105,7 @@ pub(super) fn serve(host: Arc<Host>, node: Ipv4Addr) -> anyhow::Result<AbortOnDr
                     let (acceptor, host) = (acceptor.clone(), host.clone());
                     connections.spawn(async move {
                         let Ok(stream) = acceptor.accept(stream).await else { return };
-                        let service = service_fn(|request| answer(&host, request));
+                        let service = service_fn(|request| respond(&host, request));
                         let connection = hyper::server::conn::http1::Builder::new();
                         let _ = connection.serve_connection(TokioIo::new(stream), service).await;
                     });
@@ -116,8 +116,8 @@ pub(super) fn serve(host: Arc<Host>, node: Ipv4Addr) -> anyhow::Result<AbortOnDr
     })))
 }
 
-async fn answer(host: &Host, request: Request<Incoming>) -> Result<Response<Body>, Infallible> {
-    let asked = Asked::parse(request.uri());
+async fn respond(host: &Host, request: Request<Incoming>) -> Result<Response<Body>, Infallible> {
+    let asked = LogRequest::parse(request.uri());
     let (status, body) = match asked {
         Ok(asked) => match open(host, &asked).await {
             Ok(body) => (StatusCode::OK, body),
@@ -138,7 +138,7 @@ fn text(text: String) -> Body {
 
 /// A request for a log.
 #[derive(Debug, PartialEq, Eq)]
-struct Asked {
+struct LogRequest {
     namespace: String,
     pod: String,
     container: String,
@@ -147,7 +147,7 @@ struct Asked {
     tail: Option<usize>,
 }
 
-impl Asked {
+impl LogRequest {
     /// Parses `/containerLogs/NAMESPACE/POD/CONTAINER?follow=true&tailLines=N`.
     fn parse(uri: &http::Uri) -> Result<Self, String> {
         let path: Vec<&str> = uri.path().split('/').collect();
@@ -172,7 +172,7 @@ impl Asked {
     }
 }
 
-async fn open(host: &Host, asked: &Asked) -> anyhow::Result<Body> {
+async fn open(host: &Host, asked: &LogRequest) -> anyhow::Result<Body> {
     let log = host.log_file(&asked.namespace, &asked.pod, &asked.container);
     if !log.exists() {
         // Simulated containers write no log.

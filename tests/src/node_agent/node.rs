@@ -26,7 +26,7 @@ const LEASE_SECONDS: i32 = 40;
 const RETRY: Duration = Duration::from_millis(500);
 
 /// The namespace of node Leases.
-const LEASES: &str = "kube-node-lease";
+const LEASE_NAMESPACE: &str = "kube-node-lease";
 
 /// The simulation of one Node. Dropping it simulates a sudden machine failure.
 pub(super) struct Worker {
@@ -44,7 +44,7 @@ impl Worker {
         let uid = node.uid().unwrap_or_default();
         let lease = renew_lease(host.client.clone(), node.name_any(), uid.clone());
         let (latest, updates) = watch::channel(node);
-        let status = keep_status(host.client.clone(), updates, address);
+        let status = sync_status(host.client.clone(), updates, address);
         Ok(Self {
             uid,
             address,
@@ -84,7 +84,7 @@ impl Drop for Worker {
 
 /// Writes the Node's status whenever it is incomplete: initially, and after the node-lifecycle-controller has set the
 /// Ready condition to Unknown during an outage.
-async fn keep_status(client: kube::Client, mut updates: watch::Receiver<Node>, address: Ipv4Addr) {
+async fn sync_status(client: kube::Client, mut updates: watch::Receiver<Node>, address: Ipv4Addr) {
     let nodes: Api<Node> = Api::all(client);
     loop {
         let patch = {
@@ -151,7 +151,7 @@ fn missing_status(node: &Node, address: Ipv4Addr) -> Option<Value> {
 }
 
 async fn renew_lease(client: kube::Client, node: String, uid: String) {
-    let leases: Api<Lease> = Api::namespaced(client, LEASES);
+    let leases: Api<Lease> = Api::namespaced(client, LEASE_NAMESPACE);
     loop {
         let pause = match renew_once(&leases, &node, &uid).await {
             Ok(()) => RENEW_EVERY,

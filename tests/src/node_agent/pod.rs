@@ -14,8 +14,8 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::Host;
-use super::container::{self, Exits, Orders};
-use super::status::{self, ContainerState, Place, Transitions};
+use super::container::{self, Controls, ExitRequests};
+use super::status::{self, Addresses, ContainerState, Transitions};
 use crate::clock;
 
 /// Delay after a failed write, which usually means that a test is restarting the API server.
@@ -26,15 +26,15 @@ const RETRY: Duration = Duration::from_millis(200);
 pub(super) struct Worker {
     latest: watch::Sender<Arc<Pod>>,
     crash: Arc<Notify>,
-    exits: Arc<Exits>,
+    exits: Arc<ExitRequests>,
     _task: AbortOnDropHandle<()>,
 }
 
 impl Worker {
     pub(super) fn start(host: Arc<Host>, pod: Arc<Pod>, node: Ipv4Addr) -> Self {
         let (latest, updates) = watch::channel(pod);
-        let (crash, exits) = (Arc::new(Notify::new()), Arc::new(Exits::default()));
-        let task = tokio::spawn(play(host, updates, node, crash.clone(), exits.clone()));
+        let (crash, exits) = (Arc::new(Notify::new()), Arc::new(ExitRequests::default()));
+        let task = tokio::spawn(run_pod(host, updates, node, crash.clone(), exits.clone()));
         Self { latest, crash, exits, _task: AbortOnDropHandle::new(task) }
     }
 
@@ -51,7 +51,7 @@ impl Worker {
     pub(super) fn finish(&self, container: Option<&str>, exit_code: i32) {
         let pod = self.latest.borrow().clone();
         let all = pod.spec.iter().flat_map(|spec| &spec.containers).map(|container| container.name.clone());
-        self.exits.ask(all.filter(|name| container.is_none_or(|only| only == name)), exit_code);
+        self.exits.request(all.filter(|name| container.is_none_or(|only| only == name)), exit_code);
     }
 }
 
@@ -79,33 +79,33 @@ impl States {
     }
 }
 
-async fn play(
+async fn run_pod(
     host: Arc<Host>,
     mut updates: watch::Receiver<Arc<Pod>>,
     node: Ipv4Addr,
     crash: Arc<Notify>,
-    exits: Arc<Exits>,
+    exits: Arc<ExitRequests>,
 ) {
     let pod = updates.borrow_and_update().clone();
     let pods: Api<Pod> = Api::namespaced(host.client.clone(), &pod.namespace().unwrap_or_default());
-    if is_over(&pod) || deadline_of(&pod).is_some() {
+    if is_terminal(&pod) || deadline_of(&pod).is_some() {
         // The pod has already finished, or was deleted before it started.
         wait_for_deletion(&mut updates).await;
         delete(&pods, &pod).await;
         return;
     }
     let address = match host.network.allocate() {
-        Ok(address) => Lease { host: host.clone(), address },
+        Ok(address) => AddressLease { host: host.clone(), address },
         Err(error) => {
             tracing::error!(pod = pod.name_any(), "cannot simulate the pod: {error:#}");
             return;
         }
     };
-    let place = Place { pod: address.address, node };
+    let place = Addresses { pod: address.address, node };
     let count = pod.spec.as_ref().map_or(0, |spec| spec.containers.len());
     let states = Arc::new(States::new(count));
     let (stop, orders) = watch::channel(None);
-    let containers = container::start_all(&host, &pod, place.pod, &states, &Orders { stop: orders, crash, exits });
+    let containers = container::start_all(&host, &pod, place.pod, &states, &Controls { stop: orders, crash, exits });
     let mut containers = std::pin::pin!(containers);
 
     let writer = StatusWriter::start(pods.clone(), pod.name_any());
@@ -115,8 +115,8 @@ async fn play(
         let deadline = deadline_of(&current);
         stop.send_if_modified(|known: &mut Option<Instant>| shorten(known, deadline));
         let (states_now, now) = (states.snapshot(), clock::time());
-        writer.want(status::patch(&current, place, &states_now, over, &started, &mut transitions, &now));
-        if status::is_contradicted(&current, &states_now) {
+        writer.set_desired(status::patch(&current, place, &states_now, over, &started, &mut transitions, &now));
+        if status::has_stale_readiness(&current, &states_now) {
             writer.repeat();
         }
         if over {
@@ -134,18 +134,18 @@ async fn play(
 }
 
 /// A pod's address, which is freed on drop.
-struct Lease {
+struct AddressLease {
     host: Arc<Host>,
     address: Ipv4Addr,
 }
 
-impl Drop for Lease {
+impl Drop for AddressLease {
     fn drop(&mut self) {
         self.host.network.release(self.address);
     }
 }
 
-fn is_over(pod: &Pod) -> bool {
+fn is_terminal(pod: &Pod) -> bool {
     let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
     matches!(phase, Some("Succeeded" | "Failed"))
 }
@@ -219,7 +219,7 @@ impl StatusWriter {
         }
     }
 
-    fn want(&self, patch: Value) {
+    fn set_desired(&self, patch: Value) {
         self.wanted.send_if_modified(|wanted| {
             let changed = *wanted != patch;
             if changed {

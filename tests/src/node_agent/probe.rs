@@ -11,12 +11,12 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
-use super::container::Playing;
+use super::container::ContainerRunner;
 use crate::plain_http;
 
 /// Probe interval until the first success, unless the probe's period is shorter. A kubelet waits full periods, which
 /// would slow down every installation in a test.
-const FIRST_PERIOD: Duration = Duration::from_millis(100);
+const INITIAL_PERIOD: Duration = Duration::from_millis(100);
 
 /// A result of a container's probes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub(super) enum Verdict {
 }
 
 /// Polls the container's probes and sends each change. A container without a readinessProbe is Ready once started.
-pub(super) async fn watch(playing: &Playing, verdicts: mpsc::UnboundedSender<Verdict>) -> Infallible {
+pub(super) async fn watch(playing: &ContainerRunner, verdicts: mpsc::UnboundedSender<Verdict>) -> Infallible {
     if let Some(startup) = &playing.spec.startup_probe {
         let (started, why) = Poll::new(playing, startup).next_change(None).await;
         if !started {
@@ -62,7 +62,7 @@ pub(super) async fn watch(playing: &Playing, verdicts: mpsc::UnboundedSender<Ver
 
 /// A probe that is being polled.
 struct Poll<'a> {
-    playing: &'a Playing,
+    playing: &'a ContainerRunner,
     probe: &'a Probe,
     timeout: Duration,
     /// Delay before the next attempt.
@@ -71,7 +71,7 @@ struct Poll<'a> {
 }
 
 impl<'a> Poll<'a> {
-    fn new(playing: &'a Playing, probe: &'a Probe) -> Self {
+    fn new(playing: &'a ContainerRunner, probe: &'a Probe) -> Self {
         Self {
             playing,
             probe,
@@ -87,7 +87,7 @@ impl<'a> Poll<'a> {
             tokio::time::sleep(self.pause).await;
             let answer = tokio::time::timeout(self.timeout, attempt(self.playing, self.probe)).await;
             let answer = answer.unwrap_or_else(|_| Err(anyhow::anyhow!("no response within {:?}", self.timeout)));
-            let verdict = self.tally.note(answer.is_ok());
+            let verdict = self.tally.record(answer.is_ok());
             self.pause = self.tally.pause();
             if let Some(verdict) = verdict.filter(|verdict| Some(*verdict) != current) {
                 let why = answer.err().map(|why| format!("{why:#}")).unwrap_or_default();
@@ -123,20 +123,20 @@ impl Tally {
     }
 
     /// Records an attempt. Returns the probe's result if a threshold is reached.
-    fn note(&mut self, good: bool) -> Option<bool> {
+    fn record(&mut self, good: bool) -> Option<bool> {
         if good {
             (self.good, self.bad, self.quick) = (self.good + 1, 0, false);
             return (self.good >= self.successes).then_some(true);
         }
         (self.good, self.bad) = (0, self.bad + 1);
         // Weight attempts by their interval, so that the failure threshold is reached after the same total time.
-        let weighed = if self.quick { FIRST_PERIOD * self.bad } else { self.period * self.bad };
+        let weighed = if self.quick { INITIAL_PERIOD * self.bad } else { self.period * self.bad };
         (weighed >= self.period * self.failures).then_some(false)
     }
 
     /// Returns the delay before the next attempt.
     fn pause(&self) -> Duration {
-        if self.quick { self.period.min(FIRST_PERIOD) } else { self.period }
+        if self.quick { self.period.min(INITIAL_PERIOD) } else { self.period }
     }
 }
 
@@ -148,7 +148,7 @@ fn seconds(value: Option<i32>, default: u32) -> Duration {
     Duration::from_secs(u64::from(positive(value, default)))
 }
 
-async fn attempt(playing: &Playing, probe: &Probe) -> anyhow::Result<()> {
+async fn attempt(playing: &ContainerRunner, probe: &Probe) -> anyhow::Result<()> {
     if let Some(action) = &probe.http_get {
         let address = address_of(playing, &action.port)?;
         http_get(address, action).await
@@ -160,7 +160,7 @@ async fn attempt(playing: &Playing, probe: &Probe) -> anyhow::Result<()> {
     }
 }
 
-fn address_of(playing: &Playing, port: &IntOrString) -> anyhow::Result<SocketAddr> {
+fn address_of(playing: &ContainerRunner, port: &IntOrString) -> anyhow::Result<SocketAddr> {
     let number = match port {
         IntOrString::Int(number) => *number,
         IntOrString::String(name) => {
@@ -172,7 +172,7 @@ fn address_of(playing: &Playing, port: &IntOrString) -> anyhow::Result<SocketAdd
         }
     };
     let number = u16::try_from(number).with_context(|| format!("{number} is not a valid port"))?;
-    Ok(playing.host.network.reach(playing.address, number))
+    Ok(playing.host.network.resolve(playing.address, number))
 }
 
 async fn http_get(address: SocketAddr, action: &HTTPGetAction) -> anyhow::Result<()> {

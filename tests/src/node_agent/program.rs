@@ -12,11 +12,11 @@ use kube::ResourceExt as _;
 use serde_json::json;
 use tokio::sync::mpsc;
 
-use super::container::Playing;
+use super::container::ContainerRunner;
 use super::environment::{self, replace_listeners};
-use super::kubelet::Writing;
+use super::kubelet::WriterGuard;
 use super::probe::{self, Verdict};
-use super::status::Ended;
+use super::status::Termination;
 use super::volumes::{self, Volumes};
 use crate::control_plane::write_kubeconfig;
 use crate::process::{self, Process, Signal};
@@ -41,16 +41,16 @@ pub struct Program {
 struct Started {
     process: Process,
     _volumes: Volumes,
-    _writing: Writing,
+    _writing: WriterGuard,
 }
 
-pub(super) async fn run(playing: &Playing, program: &Program) -> Ended {
+pub(super) async fn run(playing: &ContainerRunner, program: &Program) -> Termination {
     let started = tokio::select! {
         started = start(playing, program) => started,
-        ended = playing.end() => return ended,
+        ended = playing.wait_for_exit() => return ended,
     };
     let Started { process, .. } = &started;
-    playing.running();
+    playing.set_running();
     let (verdicts, mut inbox) = mpsc::unbounded_channel();
     let mut probes = std::pin::pin!(probe::watch(playing, verdicts));
     let mut sigterm = std::pin::pin!(playing.sigterm());
@@ -68,12 +68,12 @@ pub(super) async fn run(playing: &Playing, program: &Program) -> Ended {
             }
             () = &mut crash => return kill(process).await,
             Some(verdict) = inbox.recv() => match verdict {
-                Verdict::Ready(ready) => playing.ready(ready),
+                Verdict::Ready(ready) => playing.set_ready(ready),
                 Verdict::Kill(why) => {
                     let grace = playing.pod.spec.as_ref().and_then(|spec| spec.termination_grace_period_seconds);
                     let grace = Duration::from_secs(grace.unwrap_or(30).max(0) as u64);
                     let status = process.terminate(grace).await;
-                    return Ended { message: why, ..ended(status) };
+                    return Termination { message: why, ..ended(status) };
                 }
             },
             never = &mut probes => match never {},
@@ -81,30 +81,30 @@ pub(super) async fn run(playing: &Playing, program: &Program) -> Ended {
     }
 }
 
-async fn kill(process: &Process) -> Ended {
+async fn kill(process: &Process) -> Termination {
     process.signal(Signal::KILL);
     ended(process.exited().await)
 }
 
-fn ended(status: Option<ExitStatus>) -> Ended {
+fn ended(status: Option<ExitStatus>) -> Termination {
     let code = status.and_then(|status| status.code().or_else(|| status.signal().map(|signal| 128 + signal)));
-    Ended::with_code(code.unwrap_or(1))
+    Termination::with_code(code.unwrap_or(1))
 }
 
 /// Starts the program, retrying until everything it needs exists.
-async fn start(playing: &Playing, program: &Program) -> Started {
+async fn start(playing: &ContainerRunner, program: &Program) -> Started {
     loop {
         match try_start(playing, program).await {
             Ok(started) => return started,
             Err(error) => {
-                playing.waiting("CreateContainerError", format!("{error:#}"));
+                playing.set_waiting("CreateContainerError", format!("{error:#}"));
                 tokio::time::sleep(RETRY).await;
             }
         }
     }
 }
 
-async fn try_start(playing: &Playing, program: &Program) -> anyhow::Result<Started> {
+async fn try_start(playing: &ContainerRunner, program: &Program) -> anyhow::Result<Started> {
     let (pod, host) = (&playing.pod, &playing.host);
     let folder = host.pods.join(pod.uid().unwrap_or_default());
     std::fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
@@ -129,7 +129,7 @@ async fn try_start(playing: &Playing, program: &Program) -> anyhow::Result<Start
         let kubeconfig = folder.join(format!("{}.kubeconfig", playing.spec.name));
         let user = json!({ "tokenFile": credentials.join("token") });
         let namespace = pod.namespace().unwrap_or_default();
-        write_kubeconfig(&kubeconfig, host.server, &host.authority, &namespace, &user)?;
+        write_kubeconfig(&kubeconfig, host.server, &host.ca_file, &namespace, &user)?;
         command.env("KUBECONFIG", kubeconfig);
     }
     let path = host.log_file(&pod.namespace().unwrap_or_default(), &pod.name_any(), &playing.spec.name);

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 /// How a container terminated.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Ended {
+pub(super) struct Termination {
     /// The exit code, or 128 + n for signal n, as container runtimes report it.
     pub(super) exit_code: i32,
     /// `Completed`, `Error` or another single word.
@@ -19,7 +19,7 @@ pub(super) struct Ended {
     pub(super) message: String,
 }
 
-impl Ended {
+impl Termination {
     pub(super) fn with_code(exit_code: i32) -> Self {
         Self { exit_code, reason: if exit_code == 0 { "Completed" } else { "Error" }, message: String::new() }
     }
@@ -34,15 +34,20 @@ impl Ended {
 pub(super) struct Run {
     pub(super) started: Time,
     pub(super) finished: Time,
-    pub(super) ended: Ended,
+    pub(super) ended: Termination,
 }
 
 /// A container's current phase.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Phase {
     /// Not started, or waiting for a restart.
-    Waiting { reason: &'static str, message: String },
-    Running { started: Time },
+    Waiting {
+        reason: &'static str,
+        message: String,
+    },
+    Running {
+        started: Time,
+    },
     /// Terminated, and not restarted.
     Terminated(Run),
 }
@@ -83,7 +88,7 @@ impl Transitions {
 
 /// The IP addresses of a pod and its node.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Place {
+pub(super) struct Addresses {
     pub(super) pod: Ipv4Addr,
     pub(super) node: Ipv4Addr,
 }
@@ -110,7 +115,7 @@ fn are_ready(states: &[ContainerState]) -> bool {
 }
 
 /// Returns whether the pod's stored Ready condition disagrees with its containers.
-pub(super) fn is_contradicted(pod: &Pod, states: &[ContainerState]) -> bool {
+pub(super) fn has_stale_readiness(pod: &Pod, states: &[ContainerState]) -> bool {
     let conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let mut said =
         conditions.filter(|condition| condition.type_ == "Ready").map(|condition| condition.status == "True");
@@ -125,7 +130,7 @@ fn never_ran(state: &ContainerState) -> bool {
 /// others, such as `PodScheduled` and `DisruptionTarget`, are kept.
 pub(super) fn patch(
     pod: &Pod,
-    place: Place,
+    place: Addresses,
     states: &[ContainerState],
     over: bool,
     started: &Time,

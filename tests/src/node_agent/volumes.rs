@@ -15,8 +15,8 @@ use kube::api::PostParams;
 use kube::runtime::watcher;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::container::Playing;
-use super::environment::{Mounts, field_of};
+use super::container::ContainerRunner;
+use super::environment::{Mounts, downward_api_field};
 use crate::watching::{Change, changes};
 
 /// Long enough to outlast any test cluster, so tokens need no rotation. A token is also bound to its pod's lifetime.
@@ -35,7 +35,7 @@ pub(super) struct Volumes {
 ///
 /// # Errors
 /// If a volume's source object does not exist yet, or the volume type is unsupported.
-pub(super) async fn prepare(playing: &Playing, folder: &Path) -> anyhow::Result<Volumes> {
+pub(super) async fn prepare(playing: &ContainerRunner, folder: &Path) -> anyhow::Result<Volumes> {
     let mut prepared = Volumes::default();
     let volumes = playing.pod.spec.as_ref().and_then(|spec| spec.volumes.as_deref());
     for mount in playing.spec.volume_mounts.iter().flatten() {
@@ -54,7 +54,7 @@ pub(super) async fn prepare(playing: &Playing, folder: &Path) -> anyhow::Result<
     Ok(prepared)
 }
 
-async fn files_of(playing: &Playing, volume: &Volume) -> anyhow::Result<Files> {
+async fn files_of(playing: &ContainerRunner, volume: &Volume) -> anyhow::Result<Files> {
     if let Some(source) = &volume.config_map {
         config_map(playing, &source.name, source.items.as_deref(), source.optional).await
     } else if let Some(source) = &volume.secret {
@@ -73,7 +73,7 @@ async fn files_of(playing: &Playing, volume: &Volume) -> anyhow::Result<Files> {
     }
 }
 
-async fn projected(playing: &Playing, projection: &VolumeProjection) -> anyhow::Result<Files> {
+async fn projected(playing: &ContainerRunner, projection: &VolumeProjection) -> anyhow::Result<Files> {
     if let Some(source) = &projection.service_account_token {
         let token = token(playing, source).await.context("ServiceAccount token")?;
         Ok(Files::from([(source.path.clone(), token.into_bytes())]))
@@ -85,7 +85,7 @@ async fn projected(playing: &Playing, projection: &VolumeProjection) -> anyhow::
         let mut files = Files::new();
         for item in source.items.iter().flatten() {
             let field = item.field_ref.as_ref().context("the node agent supports only fieldRef")?;
-            let value = field_of(&playing.pod, &field.field_path, playing)?;
+            let value = downward_api_field(&playing.pod, &field.field_path, playing)?;
             files.insert(item.path.clone(), value.into_bytes());
         }
         Ok(files)
@@ -95,7 +95,7 @@ async fn projected(playing: &Playing, projection: &VolumeProjection) -> anyhow::
 }
 
 /// Requests a pod-bound token for the pod's ServiceAccount, so the process has exactly the chart's RBAC permissions.
-async fn token(playing: &Playing, source: &ServiceAccountTokenProjection) -> anyhow::Result<String> {
+async fn token(playing: &ContainerRunner, source: &ServiceAccountTokenProjection) -> anyhow::Result<String> {
     let pod = &playing.pod;
     let account = pod.spec.as_ref().and_then(|spec| spec.service_account_name.clone());
     let account = account.unwrap_or_else(|| "default".to_owned());
@@ -123,7 +123,7 @@ async fn token(playing: &Playing, source: &ServiceAccountTokenProjection) -> any
 }
 
 async fn config_map(
-    playing: &Playing,
+    playing: &ContainerRunner,
     name: &str,
     items: Option<&[KeyToPath]>,
     optional: Option<bool>,
@@ -142,7 +142,7 @@ fn config_map_files(map: ConfigMap) -> Files {
 }
 
 async fn secret(
-    playing: &Playing,
+    playing: &ContainerRunner,
     name: &str,
     items: Option<&[KeyToPath]>,
     optional: Option<bool>,
@@ -166,18 +166,18 @@ fn select(mut files: Files, items: Option<&[KeyToPath]>) -> Files {
 }
 
 /// Keeps a ConfigMap or Secret volume up to date, as a kubelet does but with less delay.
-fn keep_current(playing: &Playing, volume: &Volume, place: &Path) -> Option<AbortOnDropHandle<()>> {
+fn keep_current(playing: &ContainerRunner, volume: &Volume, place: &Path) -> Option<AbortOnDropHandle<()>> {
     if let Some(source) = volume.config_map.clone() {
         let files = move |map| select(config_map_files(map), source.items.as_deref());
-        return Some(follow::<ConfigMap>(playing, &source.name, place, files));
+        return Some(watch_source::<ConfigMap>(playing, &source.name, place, files));
     }
     let source = volume.secret.clone()?;
     let files = move |secret| select(secret_files(secret), source.items.as_deref());
-    Some(follow::<Secret>(playing, &source.secret_name.unwrap_or_default(), place, files))
+    Some(watch_source::<Secret>(playing, &source.secret_name.unwrap_or_default(), place, files))
 }
 
-fn follow<K>(
-    playing: &Playing,
+fn watch_source<K>(
+    playing: &ContainerRunner,
     name: &str,
     place: &Path,
     files: impl Fn(K) -> Files + Send + 'static,

@@ -13,31 +13,31 @@ use kube::ResourceExt as _;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-use super::container::Playing;
-use super::status::Ended;
+use super::container::ContainerRunner;
+use super::status::Termination;
 
 /// The port used if the container declares none.
 const DEFAULT_PORT: u16 = 8080;
 
-pub(super) async fn run(playing: &Playing) -> Ended {
-    playing.running();
-    let mut end = std::pin::pin!(playing.end());
+pub(super) async fn run(playing: &ContainerRunner) -> Termination {
+    playing.set_running();
+    let mut end = std::pin::pin!(playing.wait_for_exit());
     tokio::select! {
-        () = playing.time_to_be_ready() => {}
+        () = playing.wait_for_ready_delay() => {}
         ended = &mut end => return ended,
     }
     let mut servers = match listen(playing) {
         Ok(servers) => servers,
-        Err(error) => return Ended::failed(format!("{error:#}")),
+        Err(error) => return Termination::failed(format!("{error:#}")),
     };
-    playing.ready(true);
+    playing.set_ready(true);
     let ended = end.await;
     // Wait for the tasks, so that the sockets are closed before the container is reported as terminated.
     servers.shutdown().await;
     ended
 }
 
-fn listen(playing: &Playing) -> anyhow::Result<JoinSet<()>> {
+fn listen(playing: &ContainerRunner) -> anyhow::Result<JoinSet<()>> {
     let declared = playing.spec.ports.iter().flatten();
     let mut ports: Vec<u16> = declared.filter_map(|port| u16::try_from(port.container_port).ok()).collect();
     if ports.is_empty() {

@@ -16,17 +16,17 @@ fn routes() -> Routes {
     let routes = Routes::new(Arc::new(Network::new(7)));
     {
         let mut tables = routes.tables.lock();
-        note(&mut tables.services, Change::Applied(serde_json::from_value(service).unwrap()));
+        apply_change(&mut tables.services, Change::Applied(serde_json::from_value(service).unwrap()));
         for (namespace, address) in [("ns", "10.7.1.1"), ("ns", "10.7.1.2"), ("other", "10.7.1.3")] {
             let slice = serde_json::from_value(slice(namespace, address)).unwrap();
-            note(&mut tables.slices, Change::Applied(slice));
+            apply_change(&mut tables.slices, Change::Applied(slice));
         }
     }
     routes
 }
 
 #[test]
-fn a_service_leads_to_its_own_endpoints_in_turn() {
+fn service_routes_round_robin_to_its_own_endpoints() {
     let routes = routes();
     let mut reached: Vec<String> = (0..4).map(|_| routes.route("10.251.0.9:443").unwrap().to_string()).collect();
     reached.sort();
@@ -36,7 +36,7 @@ fn a_service_leads_to_its_own_endpoints_in_turn() {
 }
 
 #[test]
-fn what_is_no_service_is_reached_itself_and_what_has_no_endpoints_not_at_all() {
+fn other_addresses_route_directly_and_empty_services_fail() {
     let routes = routes();
     for (target, expected) in [
         ("10.7.3.4:80", Ok("127.7.3.4:80")),

@@ -7,32 +7,32 @@ use anyhow::{Context as _, ensure};
 use parking_lot::Mutex;
 use tokio::sync::RwLock;
 
-use super::judge::Window;
-use super::plan::{Fault, Kind};
+use super::judge::FaultWindow;
+use super::plan::{Fault, FaultKind};
 use crate::clock;
 use crate::world::{Belay, Cluster, Paused, PodInfo, eventually};
 
 /// Timeout for Belay to recover. It covers Lease expiry, a restart backoff of up to ten seconds, cache sync and a busy
 /// machine.
-const WHOLE_WITHIN: Duration = Duration::from_mins(3);
+const RECOVERY_WITHIN: Duration = Duration::from_mins(3);
 
 /// The fault injector.
 pub(super) struct Chaos {
     cluster: Cluster,
     belay: Belay,
     /// Read-locked by tasks that need the API server. The API server is killed only under the write lock.
-    pub(super) quiet: Arc<RwLock<()>>,
-    windows: Mutex<Vec<Window>>,
+    pub(super) api_server_lock: Arc<RwLock<()>>,
+    windows: Mutex<Vec<FaultWindow>>,
 }
 
 impl Chaos {
     pub(super) fn new(cluster: &Cluster, belay: &Belay) -> Self {
         let (cluster, belay) = (cluster.clone(), belay.clone());
-        Self { cluster, belay, quiet: Arc::default(), windows: Mutex::default() }
+        Self { cluster, belay, api_server_lock: Arc::default(), windows: Mutex::default() }
     }
 
     /// Returns the window of each fault so far, from injection to recovery. An ongoing fault's window is open-ended.
-    pub(super) fn windows(&self) -> Vec<Window> {
+    pub(super) fn windows(&self) -> Vec<FaultWindow> {
         self.windows.lock().clone()
     }
 
@@ -40,62 +40,65 @@ impl Chaos {
     ///
     /// # Errors
     /// If the fault's target does not exist or does not recover.
-    pub(super) async fn strike(&self, fault: &Fault) -> anyhow::Result<()> {
+    pub(super) async fn inject(&self, fault: &Fault) -> anyhow::Result<()> {
         // This is a random delay from the plan, not a wait for a condition.
         tokio::time::sleep(fault.after).await;
         let calm = match fault.kind {
-            Kind::ApiServer(_) | Kind::ApiServerAndLeader(_) => Some(self.quiet.clone().write_owned().await),
+            FaultKind::ApiServer(_) | FaultKind::ApiServerAndLeader(_) => {
+                Some(self.api_server_lock.clone().write_owned().await)
+            }
             _ => None,
         };
-        let index = self.begin(calm.is_some());
-        let broken = self.break_it(fault.kind).await;
+        let index = self.open_window(calm.is_some());
+        let broken = self.apply_fault(fault.kind).await;
         drop(calm);
-        let mended = self.belay.whole(WHOLE_WITHIN).await;
+        let mended = self.belay.wait_until_available(RECOVERY_WITHIN).await;
         self.windows.lock()[index].to = clock::now();
-        broken.and(mended).with_context(|| fault.kind.word())
+        broken.and(mended).with_context(|| fault.kind.label())
     }
 
-    fn begin(&self, api_server: bool) -> usize {
+    fn open_window(&self, api_server: bool) -> usize {
         let mut windows = self.windows.lock();
         let from = clock::now();
         // The window is open-ended until recovery.
-        windows.push(Window { from, to: jiff::Timestamp::MAX, api_server });
+        windows.push(FaultWindow { from, to: jiff::Timestamp::MAX, api_server });
         windows.len() - 1
     }
 
-    async fn break_it(&self, kind: Kind) -> anyhow::Result<()> {
+    async fn apply_fault(&self, kind: FaultKind) -> anyhow::Result<()> {
         match kind {
-            Kind::Leader => self.belay.kill(&self.leader().await?),
-            Kind::LeaderTwice => {
+            FaultKind::Leader => self.belay.kill(&self.leader().await?),
+            FaultKind::LeaderTwice => {
                 let first = self.leader().await?;
                 self.belay.kill(&first)?;
                 let next = self.leader_after(&first).await?;
                 self.belay.kill(&next)
             }
-            Kind::LeaderLost => self.belay.lose(&self.leader().await?).await,
-            Kind::LeaderPaused(pause) => {
+            FaultKind::LeaderLost => self.belay.force_delete(&self.leader().await?).await,
+            FaultKind::LeaderPaused(pause) => {
                 // A replica that has just lost its Lease restarts, and briefly has no process.
-                let paused =
-                    eventually("a leader is stopped", WHOLE_WITHIN, async || Paused::stop(&self.belay.leader().await?))
-                        .await?;
+                let paused = eventually("a leader is stopped", RECOVERY_WITHIN, async || {
+                    Paused::stop(&self.belay.leader().await?)
+                })
+                .await?;
                 // The planned pause is longer than the lease duration.
                 tokio::time::sleep(pause).await;
                 drop(paused);
                 Ok(())
             }
-            Kind::Replica => {
+            FaultKind::Replica => {
                 let replicas = self.belay.webhook_pods().await?;
                 let replica = replicas.iter().min_by_key(|replica| replica.restarts()).context("no webhook replica")?;
                 self.belay.kill(replica)?;
-                self.back(replica).await
+                self.wait_for_restart(replica).await
             }
-            Kind::Replicas => self.kill_all(&self.belay.webhook_pods().await?),
-            Kind::Everything => {
+            FaultKind::Replicas => self.kill_all(&self.belay.webhook_pods().await?),
+            FaultKind::Everything => {
                 self.kill_all(&self.belay.webhook_pods().await?)?;
                 self.kill_all(&self.belay.controller_pods().await?)
             }
-            Kind::ApiServer(away) => self.without_api_server(away, None).await,
-            Kind::ApiServerAndLeader(away) => {
+            FaultKind::ApiServer(away) => self.without_api_server(away, None).await,
+            FaultKind::ApiServerAndLeader(away) => {
                 let leader = self.leader().await?;
                 self.without_api_server(away, Some(leader)).await
             }
@@ -109,15 +112,15 @@ impl Chaos {
 
     /// Waits until a killed replica has restarted. It still appears Ready until its node reports the crash. Treating
     /// that as recovered would let the next fault hit the other replica, which would be an unplanned outage of both.
-    async fn back(&self, killed: &PodInfo) -> anyhow::Result<()> {
-        eventually("the replica is back", WHOLE_WITHIN, async || {
+    async fn wait_for_restart(&self, killed: &PodInfo) -> anyhow::Result<()> {
+        eventually("the replica is back", RECOVERY_WITHIN, async || {
             let replicas = self.belay.webhook_pods().await?;
             let is_away = |pod: &PodInfo| pod.uid == killed.uid && (pod.restarts() <= killed.restarts() || !pod.ready);
             ensure!(!replicas.iter().any(is_away), "{} has not restarted", killed.name);
             Ok(())
         })
         .await?;
-        self.belay.in_endpoints(WHOLE_WITHIN).await
+        self.belay.wait_for_endpoints(RECOVERY_WITHIN).await
     }
 
     async fn without_api_server(&self, away: Duration, dies_too: Option<PodInfo>) -> anyhow::Result<()> {
@@ -125,17 +128,17 @@ impl Chaos {
         control_plane.lose_machine().await?;
         let died = dies_too.map_or(Ok(()), |pod| self.belay.kill(&pod));
         tokio::time::sleep(away).await;
-        control_plane.raise_machine().await?;
+        control_plane.restore_machine().await?;
         died
     }
 
     async fn leader(&self) -> anyhow::Result<PodInfo> {
-        eventually("a leader", WHOLE_WITHIN, async || self.belay.leader().await).await
+        eventually("a leader", RECOVERY_WITHIN, async || self.belay.leader().await).await
     }
 
     /// Waits for the next leader after a kill. It can be the same pod, if that restarted before its Lease expired.
     async fn leader_after(&self, killed: &PodInfo) -> anyhow::Result<PodInfo> {
-        eventually("a new leader", WHOLE_WITHIN, async || {
+        eventually("a new leader", RECOVERY_WITHIN, async || {
             let leader = self.belay.leader().await?;
             let is_back = leader.uid != killed.uid || leader.restarts() > killed.restarts();
             ensure!(is_back, "{} has not restarted", killed.name);

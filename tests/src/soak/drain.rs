@@ -21,7 +21,7 @@ const PAUSE: Duration = Duration::from_secs(2);
 
 /// The reason a drain attempt failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Early {
+pub(super) enum RetryReason {
     /// The API server was unavailable or had just started.
     ApiServer,
     /// No webhook replica responded.
@@ -32,9 +32,9 @@ pub(super) enum Early {
     Other,
 }
 
-impl Early {
+impl RetryReason {
     /// Returns the label for the results table.
-    pub(super) fn word(self) -> &'static str {
+    pub(super) fn label(self) -> &'static str {
         match self {
             Self::ApiServer => "because the API server was unavailable",
             Self::Replica => "because no webhook replica responded",
@@ -44,11 +44,11 @@ impl Early {
     }
 
     /// Classifies kubectl's output.
-    fn of(text: &str) -> Self {
+    fn from_output(text: &str) -> Self {
         let says = |words: &[&str]| words.iter().any(|word| text.contains(word));
         if says(&["failed calling webhook"]) {
             Self::Replica
-        } else if says(&AWAY) {
+        } else if says(&API_UNAVAILABLE) {
             Self::ApiServer
         } else if says(&["global timeout reached", "timed out waiting"]) {
             Self::TimedOut
@@ -59,7 +59,7 @@ impl Early {
 }
 
 /// Fragments of kubectl's errors when the API server is down, shutting down or still starting.
-const AWAY: [&str; 11] = [
+const API_UNAVAILABLE: [&str; 11] = [
     "connection refused",
     "was refused",
     "EOF",
@@ -76,7 +76,7 @@ const AWAY: [&str; 11] = [
 /// The result of a successful drain.
 pub(super) struct Drained {
     pub(super) took: Duration,
-    pub(super) early: Vec<Early>,
+    pub(super) retries: Vec<RetryReason>,
 }
 
 /// Drains the pods that match a selector from a node.
@@ -91,10 +91,10 @@ pub(super) async fn drain(ns: &Namespace, node: &str, pods: &str, tell: &dyn Fn(
         let exit =
             ns.drain(node, &[TIMEOUT, "--force", &format!("--pod-selector={pods}")]).await?.exit(TRY_WITHIN).await?;
         if exit.success() {
-            return Ok(Drained { took: began.elapsed(), early });
+            return Ok(Drained { took: began.elapsed(), retries: early });
         }
-        let why = Early::of(&exit.text());
-        if why == Early::Other {
+        let why = RetryReason::from_output(&exit.text());
+        if why == RetryReason::Other {
             tell(&format!("a drain attempt failed for an unexpected reason: {exit}"));
         }
         early.push(why);

@@ -10,10 +10,10 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
 use crate::audit::Write;
-use crate::world::USERS;
+use crate::world::BELAY_USER_PREFIX;
 
 /// Kubernetes truncates times to seconds, so a deadline can be up to a second later than its stored value.
-const CUT_OFF: SignedDuration = SignedDuration::from_secs(1);
+const TRUNCATION: SignedDuration = SignedDuration::from_secs(1);
 
 /// How long an EvictionHold may remain unreleased after its deadline, excluding fault windows. The leader wakes at the
 /// deadline, but the machine may be busy. Denials after the deadline are checked separately, to the second.
@@ -29,7 +29,7 @@ const WATCH_EVENT_IN_FLIGHT: SignedDuration = SignedDuration::from_millis(500);
 
 /// An invariant, named after the violation that must never occur.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum Law {
+pub(super) enum Invariant {
     LostRequest,
     DoubleRestart,
     PastDeadline,
@@ -37,13 +37,13 @@ pub(super) enum Law {
     JobLost,
     Leftover,
     HoldOpen,
-    Untold,
-    Unended,
+    MissingReason,
+    Unfinished,
     FailedOpen,
-    WriteAtRest,
+    SteadyStateWrite,
 }
 
-impl Law {
+impl Invariant {
     pub(super) const ALL: [Self; 11] = [
         Self::LostRequest,
         Self::DoubleRestart,
@@ -52,14 +52,14 @@ impl Law {
         Self::JobLost,
         Self::Leftover,
         Self::HoldOpen,
-        Self::Untold,
-        Self::Unended,
+        Self::MissingReason,
+        Self::Unfinished,
         Self::FailedOpen,
-        Self::WriteAtRest,
+        Self::SteadyStateWrite,
     ];
 }
 
-impl fmt::Display for Law {
+impl fmt::Display for Invariant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::LostRequest => "lost requests",
@@ -69,10 +69,10 @@ impl fmt::Display for Law {
             Self::JobLost => "busy pods evicted before their job finished",
             Self::Leftover => "surges, replicas, costs and records left behind",
             Self::HoldOpen => "holds left open",
-            Self::Untold => "holds that did not report what blocked them",
-            Self::Unended => "drains or rollouts that did not finish, or faults without recovery",
+            Self::MissingReason => "holds that did not report what blocked them",
+            Self::Unfinished => "drains or rollouts that did not finish, or faults without recovery",
             Self::FailedOpen => "evictions that failed open",
-            Self::WriteAtRest => "API writes in steady state",
+            Self::SteadyStateWrite => "API writes in steady state",
         })
     }
 }
@@ -80,23 +80,23 @@ impl fmt::Display for Law {
 /// A violation of an invariant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Finding {
-    pub(super) law: Law,
+    pub(super) invariant: Invariant,
     /// Number of occurrences.
     pub(super) times: u64,
     /// The affected pod or Deployment, whose history is printed.
-    pub(super) about: String,
-    pub(super) what: String,
+    pub(super) subject: String,
+    pub(super) details: String,
 }
 
 impl Finding {
-    pub(super) fn of(law: Law, about: &str, what: String) -> Self {
-        Self { law, times: 1, about: about.to_owned(), what }
+    pub(super) fn new(law: Invariant, about: &str, what: String) -> Self {
+        Self { invariant: law, times: 1, subject: about.to_owned(), details: what }
     }
 }
 
 /// The time from a fault's injection to full recovery.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Window {
+pub(super) struct FaultWindow {
     pub(super) from: Timestamp,
     pub(super) to: Timestamp,
     /// Whether the fault took down the API server, controller-manager and scheduler.
@@ -139,7 +139,7 @@ struct Change {
 }
 
 impl Change {
-    fn of(record: &Value) -> Self {
+    fn from_record(record: &Value) -> Self {
         let text = |field: &str| record[field].as_str().unwrap_or_default().to_owned();
         Self {
             victim: text("victim"),
@@ -167,20 +167,20 @@ pub(super) fn double_restarts(writes: &[Write], deployments: &[Value]) -> Vec<Fi
 fn double_restart(writes: &[Write], deployment: &Value) -> Option<Finding> {
     let name = deployment["metadata"]["name"].as_str().unwrap_or_default();
     let of_it = writes.iter().filter(|write| write.resource == "deployments" && write.name == name && succeeded(write));
-    let (ours, others): (Vec<_>, Vec<_>) = of_it.partition(|write| write.user.starts_with(USERS));
+    let (ours, others): (Vec<_>, Vec<_>) = of_it.partition(|write| write.user.starts_with(BELAY_USER_PREFIX));
     // `kubectl rollout undo` sends the only JSON Patches in a soak.
     let undos = others.iter().filter(|write| write.body.is_array()).count();
     let mut changes = BTreeSet::new();
-    for change in ours.iter().filter_map(|write| records(&write.body).last().map(Change::of)) {
+    for change in ours.iter().filter_map(|write| records(&write.body).last().map(Change::from_record)) {
         if !changes.insert(change.clone()) {
-            return Some(Finding::of(
-                Law::DoubleRestart,
+            return Some(Finding::new(
+                Invariant::DoubleRestart,
                 &change.victim,
                 format!("Deployment {name}: the same change was made twice: {change:?}"),
             ));
         }
     }
-    for kept in records(deployment).iter().map(Change::of) {
+    for kept in records(deployment).iter().map(Change::from_record) {
         changes.extend([Change { put_back: false, ..kept.clone() }, kept]);
     }
     // Each template change increments the revision.
@@ -188,34 +188,35 @@ fn double_restart(writes: &[Write], deployment: &Value) -> Option<Finding> {
     let made = revision.and_then(|text| text.parse::<usize>().ok()).unwrap_or(1).saturating_sub(1);
     let second_tries = changes.iter().filter(|change| change.second_try && !change.put_back).count();
     let what = || format!("the template changed {made} times, by {undos} undos and {changes:?}");
-    (made > changes.len() + undos || second_tries > undos).then(|| Finding::of(Law::DoubleRestart, name, what()))
+    (made > changes.len() + undos || second_tries > undos).then(|| Finding::new(Invariant::DoubleRestart, name, what()))
 }
 
 /// Finds evictions that were denied, and holds that remained open, after their deadline.
-pub(super) fn past_deadline(writes: &[Write], holds: &[Hold], faults: &[Window], now: Timestamp) -> Vec<Finding> {
+pub(super) fn past_deadline(writes: &[Write], holds: &[Hold], faults: &[FaultWindow], now: Timestamp) -> Vec<Finding> {
     let mut findings = Vec::new();
     for hold in holds {
         let refused = writes.iter().filter(|write| {
             is_eviction(write) && write.name == hold.victim && write.code == 429 && write.message.contains("belay: ")
         });
-        let late: Vec<_> = refused.filter(|write| write.at > hold.deadline + CUT_OFF).map(|write| write.at).collect();
+        let late: Vec<_> =
+            refused.filter(|write| write.at > hold.deadline + TRUNCATION).map(|write| write.at).collect();
         if let Some(first) = late.first() {
             let what = format!("denied {} times after {}, first at {first}", late.len(), hold.deadline);
-            findings.push(Finding::of(Law::PastDeadline, &hold.victim, what));
+            findings.push(Finding::new(Invariant::PastDeadline, &hold.victim, what));
         }
         let released = hold.released.unwrap_or(now);
         let broken = overlap(faults, hold.deadline, released);
-        if released > hold.deadline + CUT_OFF + WRITTEN_WITHIN + broken {
+        if released > hold.deadline + TRUNCATION + WRITTEN_WITHIN + broken {
             let how = if hold.released.is_some() { "released" } else { "not released" };
             let what = format!("due {}, {how} at {released}, with {broken:#} of faults in between", hold.deadline);
-            findings.push(Finding::of(Law::PastDeadline, &hold.victim, what));
+            findings.push(Finding::new(Invariant::PastDeadline, &hold.victim, what));
         }
     }
     findings
 }
 
 /// Returns how much of an interval is covered by fault windows.
-fn overlap(faults: &[Window], from: Timestamp, to: Timestamp) -> SignedDuration {
+fn overlap(faults: &[FaultWindow], from: Timestamp, to: Timestamp) -> SignedDuration {
     let parts = faults.iter().map(|fault| fault.to.min(to).duration_since(fault.from.max(from)));
     parts.filter(SignedDuration::is_positive).fold(SignedDuration::ZERO, |sum, part| sum + part)
 }
@@ -226,12 +227,15 @@ pub(super) fn lost_jobs(writes: &[Write], jobs: &[String]) -> Vec<Finding> {
     for job in jobs {
         let evicted = writes.iter().find(|write| is_eviction(write) && write.name == *job && succeeded(write));
         let mut changes = writes.iter().filter(|write| {
-            write.resource == "pods" && write.name == *job && write.verb == "patch" && !write.user.starts_with(USERS)
+            write.resource == "pods"
+                && write.name == *job
+                && write.verb == "patch"
+                && !write.user.starts_with(BELAY_USER_PREFIX)
         });
         let Some(evicted) = evicted else { continue };
         if !changes.any(|change| succeeded(change) && change.at <= evicted.at) {
             let what = format!("evicted at {} by {} while busy", evicted.at, evicted.user);
-            findings.push(Finding::of(Law::JobLost, job, what));
+            findings.push(Finding::new(Invariant::JobLost, job, what));
         }
     }
     findings
@@ -246,9 +250,9 @@ pub(super) fn lost_jobs(writes: &[Write], jobs: &[String]) -> Vec<Finding> {
 ///   before the controller-manager has its Lease and caches again.
 ///
 /// The client then did not know about the replacement pod, whose availability is checked separately.
-pub(super) fn is_of_endpoints(
+pub(super) fn is_endpoint_lag(
     writes: &[Write],
-    faults: &[Window],
+    faults: &[FaultWindow],
     service: &str,
     pod: &str,
     failed: Timestamp,
@@ -265,7 +269,7 @@ pub(super) fn is_of_endpoints(
         let of_service = write.resource == "endpointslices" && write.name.starts_with(&format!("{service}-"));
         of_service && succeeded(write) && write.at > asked && write.at + ENDPOINTS_SEEN_WITHIN < failed
     });
-    let was_away = |fault: &Window| {
+    let was_away = |fault: &FaultWindow| {
         let of_controllers = |write: &&Write| write.user.starts_with("system:serviceaccount:kube-system:");
         let mut signs_of_life = writes.iter().filter(of_controllers).map(|write| write.at);
         asked < fault.to && !signs_of_life.any(|at| at > fault.from && at <= asked)
@@ -275,7 +279,7 @@ pub(super) fn is_of_endpoints(
 
 /// Counts of eviction requests: total, held by Belay, failed because no replica responded, and allowed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Evictions {
+pub(super) struct EvictionCounts {
     pub(super) asked: u64,
     pub(super) held: u64,
     pub(super) unanswered: u64,
@@ -283,8 +287,8 @@ pub(super) struct Evictions {
 }
 
 /// Counts the eviction requests by result.
-pub(super) fn evictions(writes: &[Write]) -> Evictions {
-    let mut count = Evictions::default();
+pub(super) fn evictions(writes: &[Write]) -> EvictionCounts {
+    let mut count = EvictionCounts::default();
     for write in writes.iter().filter(|write| is_eviction(write)) {
         count.asked += 1;
         count.held += u64::from(write.code == 429 && write.message.contains("belay: holding"));
@@ -297,7 +301,8 @@ pub(super) fn evictions(writes: &[Write]) -> Evictions {
 /// Finds evictions that failed open because none of the `entries` webhook entries responded.
 pub(super) fn failed_open(writes: &[Write], entries: usize) -> Vec<Finding> {
     let open = writes.iter().filter(|write| is_eviction(write) && write.failed_open >= entries);
-    open.map(|write| Finding::of(Law::FailedOpen, &write.name, format!("at {}, by {}", write.at, write.user))).collect()
+    open.map(|write| Finding::new(Invariant::FailedOpen, &write.name, format!("at {}, by {}", write.at, write.user)))
+        .collect()
 }
 
 /// Returns whether a write is an eviction request, excluding dry runs.

@@ -5,14 +5,14 @@
 use std::fmt;
 use std::time::Duration;
 
-use belay_testing::chance::Chance;
+use belay_testing::chance::SeededRng;
 
 /// Number of drains per set of workloads. It is high enough for consecutive handovers on the same Deployment, and low
 /// enough to cover many kinds of workloads.
-pub(super) const DRAINS_A_SCENE: usize = 5;
+pub(super) const DRAINS_PER_SCENE: usize = 5;
 
 /// Gives the faults a separate random sequence, so that a longer plan has the same faults.
-const OF_FAULTS: u64 = 0x000f_a017;
+const FAULT_SEED_MASK: u64 = 0x000f_a017;
 
 /// Seconds that terminating pods keep serving. Endpoints lag behind pods by a second or two, or more on a busy machine.
 const PRE_STOP: [i64; 4] = [4, 5, 6, 7];
@@ -24,13 +24,13 @@ const READY: [u64; 5] = [300, 1000, 2000, 3500, 6000];
 const JOBS: [u64; 4] = [2, 4, 7, 11];
 
 /// Seconds that the API server is down.
-const AWAY: [u64; 4] = [0, 2, 5, 9];
+const OUTAGES: [u64; 4] = [0, 2, 5, 9];
 
 /// Seconds that the leader is paused. All values exceed its lease duration.
 const PAUSES: [u64; 3] = [7, 9, 12];
 
 /// Seconds from one fault's end to the next fault.
-const BETWEEN: [u64; 5] = [1, 3, 5, 8, 12];
+const FAULT_GAPS: [u64; 5] = [1, 3, 5, 8, 12];
 
 /// One namespace's workloads and their drains.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,7 +80,7 @@ pub(super) enum Setback {
 
 impl Setback {
     /// Returns the label for the results table.
-    pub(super) fn word(self) -> &'static str {
+    pub(super) fn label(self) -> &'static str {
         match self {
             Self::GivenUp => "drain canceled and retried immediately",
             Self::Abandoned => "drain canceled and retried after `abandonAfter`",
@@ -123,12 +123,12 @@ impl fmt::Display for Target {
 pub(super) struct Fault {
     /// Delay after recovery from the previous fault.
     pub(super) after: Duration,
-    pub(super) kind: Kind,
+    pub(super) kind: FaultKind,
 }
 
 /// The kind of fault. Processes are killed with SIGKILL, and the node agent restarts them as a kubelet would.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum FaultKind {
     /// The leader is killed.
     Leader,
     /// The leader is killed, and so is the next leader as soon as it is elected.
@@ -149,9 +149,9 @@ pub(super) enum Kind {
     ApiServerAndLeader(Duration),
 }
 
-impl Kind {
+impl FaultKind {
     /// Returns the label for the results table.
-    pub(super) fn word(self) -> &'static str {
+    pub(super) fn label(self) -> &'static str {
         match self {
             Self::Leader => "leader killed",
             Self::LeaderTwice => "two consecutive leaders killed",
@@ -168,29 +168,29 @@ impl Kind {
 
 /// Generates the scenes for this number of drains.
 pub(super) fn scenes(seed: u64, drains: usize) -> Vec<Scene> {
-    let mut chance = Chance::of_seed(seed);
-    let count = drains.div_ceil(DRAINS_A_SCENE);
+    let mut chance = SeededRng::from_seed(seed);
+    let count = drains.div_ceil(DRAINS_PER_SCENE);
     let mut scenes: Vec<Scene> = (1..=count).map(|number| scene(number, &mut chance)).collect();
     if let Some(last) = scenes.last_mut() {
-        last.drains.truncate(drains - (count - 1) * DRAINS_A_SCENE);
+        last.drains.truncate(drains - (count - 1) * DRAINS_PER_SCENE);
     }
     scenes
 }
 
-fn scene(number: usize, chance: &mut Chance) -> Scene {
+fn scene(number: usize, chance: &mut SeededRng) -> Scene {
     let single = pods(1, chance);
     let replicas = 2 + chance.below(2);
     let set = pods(replicas, chance);
     let late = chance.one_in(4);
-    let drains = (0..DRAINS_A_SCENE).map(|turn| drain(number, turn, late, chance)).collect();
+    let drains = (0..DRAINS_PER_SCENE).map(|turn| drain(number, turn, late, chance)).collect();
     Scene { number, single, set, late, drains }
 }
 
-fn pods(replicas: usize, chance: &mut Chance) -> Pods {
-    Pods { replicas, ready_after: Duration::from_millis(chance.of(&READY)), pre_stop: chance.of(&PRE_STOP) }
+fn pods(replicas: usize, chance: &mut SeededRng) -> Pods {
+    Pods { replicas, ready_after: Duration::from_millis(chance.choose(&READY)), pre_stop: chance.choose(&PRE_STOP) }
 }
 
-fn drain(scene: usize, turn: usize, late: bool, chance: &mut Chance) -> Drain {
+fn drain(scene: usize, turn: usize, late: bool, chance: &mut SeededRng) -> Drain {
     let target = match chance.below(10) {
         0..4 => Target::Single,
         4..8 => Target::Set,
@@ -208,16 +208,16 @@ fn drain(scene: usize, turn: usize, late: bool, chance: &mut Chance) -> Drain {
         (Target::Set, 7) => (Target::Blocked, Some(Setback::Refused)),
         _ => (target, None),
     };
-    Drain { target, setback, pick: chance.below(6), job: Duration::from_secs(chance.of(&JOBS)) }
+    Drain { target, setback, pick: chance.below(6), job: Duration::from_secs(chance.choose(&JOBS)) }
 }
 
 /// An infinite sequence of faults.
 #[derive(Debug)]
-pub(super) struct Faults(Chance);
+pub(super) struct Faults(SeededRng);
 
 impl Faults {
-    pub(super) fn of_seed(seed: u64) -> Self {
-        Self(Chance::of_seed(seed ^ OF_FAULTS))
+    pub(super) fn from_seed(seed: u64) -> Self {
+        Self(SeededRng::from_seed(seed ^ FAULT_SEED_MASK))
     }
 }
 
@@ -225,19 +225,19 @@ impl Iterator for Faults {
     type Item = Fault;
 
     fn next(&mut self) -> Option<Fault> {
-        let after = Duration::from_secs(self.0.of(&BETWEEN));
-        let away = Duration::from_secs(self.0.of(&AWAY));
-        let pause = Duration::from_secs(self.0.of(&PAUSES));
+        let after = Duration::from_secs(self.0.choose(&FAULT_GAPS));
+        let away = Duration::from_secs(self.0.choose(&OUTAGES));
+        let pause = Duration::from_secs(self.0.choose(&PAUSES));
         let kind = match self.0.below(20) {
-            0..4 => Kind::Leader,
-            4 => Kind::LeaderTwice,
-            5..7 => Kind::LeaderLost,
-            7..9 => Kind::LeaderPaused(pause),
-            9..14 => Kind::Replica,
-            14..16 => Kind::Replicas,
-            16 => Kind::Everything,
-            17..19 => Kind::ApiServer(away),
-            _ => Kind::ApiServerAndLeader(away),
+            0..4 => FaultKind::Leader,
+            4 => FaultKind::LeaderTwice,
+            5..7 => FaultKind::LeaderLost,
+            7..9 => FaultKind::LeaderPaused(pause),
+            9..14 => FaultKind::Replica,
+            14..16 => FaultKind::Replicas,
+            16 => FaultKind::Everything,
+            17..19 => FaultKind::ApiServer(away),
+            _ => FaultKind::ApiServerAndLeader(away),
         };
         Some(Fault { after, kind })
     }

@@ -5,9 +5,9 @@ use std::time::Duration;
 use anyhow::ensure;
 use tokio::time::Instant;
 
-use super::judge::{Finding, Law};
+use super::judge::{Finding, Invariant};
 use crate::audit::{self, Write};
-use crate::world::{Belay, Cluster, USERS, eventually, resident};
+use crate::world::{BELAY_USER_PREFIX, Belay, Cluster, eventually, resident_memory};
 
 /// Time without writes that counts as steady state. Events and status updates follow a change within seconds.
 const QUIET: Duration = Duration::from_secs(8);
@@ -16,7 +16,7 @@ const QUIET: Duration = Duration::from_secs(8);
 const QUIET_WITHIN: Duration = Duration::from_mins(3);
 
 /// How long the steady state is observed.
-const WATCHED: Duration = Duration::from_secs(20);
+const OBSERVE_FOR: Duration = Duration::from_secs(20);
 
 /// Returns each component's resident memory in bytes, as the maximum over its replicas.
 pub(super) async fn memory(belay: &Belay) -> anyhow::Result<Vec<(String, u64)>> {
@@ -24,7 +24,7 @@ pub(super) async fn memory(belay: &Belay) -> anyhow::Result<Vec<(String, u64)>> 
     for (name, pods) in [("webhook", belay.webhook_pods().await?), ("controller", belay.controller_pods().await?)] {
         let mut most = 0;
         for pod in &pods {
-            most = most.max(resident(pod)?);
+            most = most.max(resident_memory(pod)?);
         }
         components.push((name.to_owned(), most));
     }
@@ -47,17 +47,17 @@ pub(super) async fn writes(cluster: &Cluster) -> anyhow::Result<Vec<Finding>> {
         Ok(())
     });
     if let Err(error) = settled.await {
-        return Ok(vec![Finding::of(Law::WriteAtRest, "belay", format!("{error:#}"))]);
+        return Ok(vec![Finding::new(Invariant::SteadyStateWrite, "belay", format!("{error:#}"))]);
     }
     // This is a fixed sleep because the check is for the absence of writes.
-    tokio::time::sleep(WATCHED).await;
+    tokio::time::sleep(OBSERVE_FOR).await;
     let (own, _) = own_writes(&log, offset)?;
-    Ok(own.iter().map(|write| Finding::of(Law::WriteAtRest, &write.name, format!("{write:?}"))).collect())
+    Ok(own.iter().map(|write| Finding::new(Invariant::SteadyStateWrite, &write.name, format!("{write:?}"))).collect())
 }
 
 /// Returns Belay's writes after this log offset. Ignores Leases, which the leader renews every few seconds.
 fn own_writes(log: &std::path::Path, offset: u64) -> anyhow::Result<(Vec<Write>, u64)> {
-    let (mut writes, end) = audit::writes_since(log, offset, USERS)?;
+    let (mut writes, end) = audit::writes_since(log, offset, BELAY_USER_PREFIX)?;
     writes.retain(|write| write.resource != "leases");
     Ok((writes, end))
 }

@@ -10,12 +10,12 @@ use serde_json::{Value, json};
 
 use super::chaos::Chaos;
 use super::drain::{Drained, drain};
-use super::judge::{self, Finding, Hold, Law};
+use super::judge::{self, Finding, Hold, Invariant};
 use super::plan::{self, Pods, Target};
-use super::setback::Played;
+use super::setback::ActiveSetback;
 use crate::availability::Availability;
 use crate::clock;
-use crate::load::{Load, Served};
+use crate::load::{Load, LoadStats};
 use crate::world::{Belay, Cluster, Namespace, PodInfo, Web, Workload, policy};
 
 /// Nodes per scene: one more than the largest Deployment has pods, because one node can be cordoned.
@@ -25,10 +25,10 @@ const NODES: usize = 4;
 const RATE: u32 = 20;
 
 /// Timeout for setup steps, which take seconds on an idle machine.
-const SET_WITHIN: Duration = Duration::from_mins(2);
+const SETUP_WITHIN: Duration = Duration::from_mins(2);
 
 /// Timeout for workloads to settle after a drain, including any faults.
-const REST_WITHIN: Duration = Duration::from_mins(4);
+const SETTLE_WITHIN: Duration = Duration::from_mins(4);
 
 /// Timeout for the API server to respond again. An outage and the following start each take several seconds.
 const ANSWER_WITHIN: Duration = Duration::from_mins(2);
@@ -51,7 +51,7 @@ const LATE_DEADLINE: u32 = 9;
 const LATE_READY: Duration = Duration::from_secs(25);
 
 /// A Deployment that receives constant load and whose available pods are counted.
-struct Watched {
+struct MonitoredWorkload {
     web: Workload,
     replicas: usize,
     load: Load,
@@ -64,7 +64,7 @@ struct Watched {
 pub(super) struct Scene {
     pub(super) ns: Namespace,
     plan: plan::Scene,
-    watched: Vec<Watched>,
+    watched: Vec<MonitoredWorkload>,
     /// Workloads that may lose availability at their deadline.
     unwatched: Vec<Workload>,
     nodes: Vec<String>,
@@ -77,42 +77,42 @@ pub(super) struct Scene {
 
 /// The results of a scene.
 #[derive(Default)]
-pub(super) struct Judged {
+pub(super) struct SceneResult {
     pub(super) findings: Vec<Finding>,
-    pub(super) served: Vec<Served>,
-    pub(super) of_endpoints: u64,
-    pub(super) evictions: judge::Evictions,
+    pub(super) served: Vec<LoadStats>,
+    pub(super) endpoint_lag_failures: u64,
+    pub(super) evictions: judge::EvictionCounts,
     pub(super) outcomes: Vec<String>,
 }
 
 impl Scene {
     /// Creates the workloads, waits until they are available and protected, and starts monitoring. The API server must
     /// stay available throughout.
-    pub(super) async fn set(cluster: &Cluster, plan: plan::Scene) -> anyhow::Result<Self> {
+    pub(super) async fn set_up(cluster: &Cluster, plan: plan::Scene) -> anyhow::Result<Self> {
         let offset = std::fs::metadata(cluster.control_plane().audit_log()).map_or(0, |log| log.len());
         let ns = cluster.namespace(&format!("soak-{}", plan.number)).await?;
         let nodes = ns.nodes(NODES).await?;
         let mut watched = Vec::new();
         for (name, pods, mode) in [(SINGLE, &plan.single, "Restart"), (SET, &plan.set, "Scale")] {
-            let web = protected(described(&ns, name, pods), &format!("handover: {mode}")).await?;
+            let web = create_protected(web_builder(&ns, name, pods), &format!("handover: {mode}")).await?;
             watched.push((web, pods.replicas));
         }
         let mut unwatched = Vec::new();
         if plan.late {
             let pods = Pods { replicas: 1, ready_after: LATE_READY, pre_stop: plan.single.pre_stop };
             let spec = format!("readinessDeadlineSeconds: {LATE_DEADLINE}");
-            unwatched.push(protected(described(&ns, LATE, &pods), &spec).await?);
+            unwatched.push(create_protected(web_builder(&ns, LATE, &pods), &spec).await?);
         }
         if plan.drains.iter().any(|drain| drain.target == Target::Blocked) {
             let spec = format!("readinessDeadlineSeconds: {BLOCKED_DEADLINE}");
-            unwatched.push(protected(described(&ns, BLOCKED, &plan.single), &spec).await?);
+            unwatched.push(create_protected(web_builder(&ns, BLOCKED, &plan.single), &spec).await?);
         }
         let mut counted = Vec::new();
         for (web, replicas) in watched {
             let availability = Availability::watch(&ns, web.name()).await?;
             let since = clock::now();
             let load = ns.load(web.name(), RATE).await?;
-            counted.push(Watched { web, replicas, load, since, availability });
+            counted.push(MonitoredWorkload { web, replicas, load, since, availability });
         }
         Ok(Self { ns, plan, watched: counted, unwatched, nodes, findings: Vec::new(), offset, jobs: Vec::new() })
     }
@@ -130,9 +130,9 @@ impl Scene {
         chaos: &Chaos,
         tell: &dyn Fn(&str),
     ) -> anyhow::Result<Drained> {
-        let victim = self.victim(turn, plan).await?;
+        let victim = self.choose_pod(turn, plan).await?;
         let (ns, nodes, web) = (&self.ns, &self.nodes, self.web(plan.target)?);
-        let setback = plan.setback.map(|setback| Played { setback, ns, nodes, web, victim: &victim });
+        let setback = plan.setback.map(|setback| ActiveSetback { setback, ns, nodes, web, victim: &victim });
         if let Some(setback) = &setback {
             setback.before(chaos).await?;
         }
@@ -140,15 +140,14 @@ impl Scene {
         let pods = if plan.target == Target::Blocked { format!("app={BLOCKED}") } else { String::new() };
         let drained = async {
             let outcome = drain(&self.ns, &victim.node, &pods, tell).await;
-            let uncordoned =
-                self.answered("the node is uncordoned", async || self.ns.uncordon(&victim.node).await).await;
+            let uncordoned = self.retry("the node is uncordoned", async || self.ns.uncordon(&victim.node).await).await;
             outcome.and_then(|drained| uncordoned.map(|()| drained))
         };
         let works = async {
             if plan.target == Target::Busy {
                 // Simulates the job's planned duration.
                 tokio::time::sleep(plan.job).await;
-                self.answered("the job has ended", async || self.job_ends(&victim.name).await).await?;
+                self.retry("the job has ended", async || self.finish_job(&victim.name).await).await?;
             }
             anyhow::Ok(())
         };
@@ -158,19 +157,19 @@ impl Scene {
             let untold = setback.after().await?;
             self.findings.extend(untold);
         }
-        self.at_rest(&victim).await?;
+        self.wait_until_settled(&victim).await?;
         Ok(drained)
     }
 
     /// Chooses the pod whose node is drained. Creates the pod if the target is a busy pod.
-    async fn victim(&mut self, turn: usize, plan: &plan::Drain) -> anyhow::Result<PodInfo> {
+    async fn choose_pod(&mut self, turn: usize, plan: &plan::Drain) -> anyhow::Result<PodInfo> {
         if plan.target == Target::Busy {
             let name = format!("worker-{turn}");
             self.jobs.push(name.clone());
-            return self.answered("a busy pod is running", async || self.worker(&name).await).await;
+            return self.retry("a busy pod is running", async || self.ensure_busy_pod(&name).await).await;
         }
         let web = self.web(plan.target)?;
-        let serving = self.answered("its pods serve", async || {
+        let serving = self.retry("its pods serve", async || {
             let mut pods = web.pods().await?;
             pods.retain(|pod| pod.ready && !pod.terminating);
             ensure!(!pods.is_empty(), "no pod is Ready");
@@ -190,7 +189,7 @@ impl Scene {
         self.webs().map(|(web, _)| web).find(|web| web.name() == name).context("no such workload")
     }
 
-    async fn worker(&self, name: &str) -> anyhow::Result<PodInfo> {
+    async fn ensure_busy_pod(&self, name: &str) -> anyhow::Result<PodInfo> {
         if self.ns.api::<Pod>().get_opt(name).await?.is_none() {
             let labels = json!({ RULE: "true", DOING: "work" });
             let spec = json!({ "restartPolicy": "Never" });
@@ -201,7 +200,7 @@ impl Scene {
         Ok(pod)
     }
 
-    async fn job_ends(&self, pod: &str) -> anyhow::Result<()> {
+    async fn finish_job(&self, pod: &str) -> anyhow::Result<()> {
         let patch = Patch::Merge(json!({ "metadata": { "labels": { DOING: "nothing" } } }));
         match self.ns.api::<Pod>().patch(pod, &PatchParams::default(), &patch).await {
             // The pod was evicted before its job finished. The final check reports this.
@@ -211,15 +210,15 @@ impl Scene {
     }
 
     /// Retries an operation that can fail only while the API server is unavailable.
-    async fn answered<T>(&self, what: &str, done: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    async fn retry<T>(&self, what: &str, done: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
         self.ns.eventually(what, ANSWER_WITHIN, done).await
     }
 
     /// Waits until the evicted pod is gone and every Deployment has a complete rollout, its original replicas and no
     /// surge.
-    async fn at_rest(&self, victim: &PodInfo) -> anyhow::Result<()> {
+    async fn wait_until_settled(&self, victim: &PodInfo) -> anyhow::Result<()> {
         self.ns
-            .eventually("the workloads have settled", REST_WITHIN, async || {
+            .eventually("the workloads have settled", SETTLE_WITHIN, async || {
                 let pod = self.ns.api::<Pod>().get_opt(&victim.name).await?;
                 ensure!(
                     pod.is_none_or(|pod| pod.metadata.uid.as_ref() != Some(&victim.uid)),
@@ -243,9 +242,9 @@ impl Scene {
     }
 
     /// Stops monitoring and checks the invariants. The API server must be available.
-    pub(super) async fn judged(&mut self, chaos: &Chaos, entries: usize) -> anyhow::Result<Judged> {
-        let mut judged = Judged { findings: std::mem::take(&mut self.findings), ..Judged::default() };
-        let ended = self.ns.eventually("every hold has ended", REST_WITHIN, async || {
+    pub(super) async fn evaluate(&mut self, chaos: &Chaos, entries: usize) -> anyhow::Result<SceneResult> {
+        let mut judged = SceneResult { findings: std::mem::take(&mut self.findings), ..SceneResult::default() };
+        let ended = self.ns.eventually("every hold has ended", SETTLE_WITHIN, async || {
             let holds = self.holds().await?;
             let open: Vec<&str> =
                 holds.iter().filter(|hold| !hold.completed).map(|hold| hold.victim.as_str()).collect();
@@ -254,7 +253,7 @@ impl Scene {
         });
         if let Err(error) = ended.await {
             for hold in self.holds().await?.iter().filter(|hold| !hold.completed) {
-                judged.findings.push(Finding::of(Law::HoldOpen, &hold.victim, format!("{error:#}")));
+                judged.findings.push(Finding::new(Invariant::HoldOpen, &hold.victim, format!("{error:#}")));
             }
         }
         judged.findings.extend(self.leftovers().await?);
@@ -276,18 +275,18 @@ impl Scene {
         for one in self.watched.drain(..) {
             let name = one.web.name().to_owned();
             if let Err(error) = one.availability.ensure_never_fewer_than(one.replicas) {
-                judged.findings.push(Finding::of(Law::BelowFloor, &name, format!("{error:#}")));
+                judged.findings.push(Finding::new(Invariant::BelowFloor, &name, format!("{error:#}")));
             }
             let served = one.load.stop().await;
             let (lost, of_endpoints): (Vec<_>, Vec<_>) = served.failures.iter().partition(|failed| {
                 let at = SignedDuration::try_from(failed.at).unwrap_or_default();
-                !judge::is_of_endpoints(&writes, &faults, &name, &failed.pod, one.since + at)
+                !judge::is_endpoint_lag(&writes, &faults, &name, &failed.pod, one.since + at)
             });
-            judged.of_endpoints += of_endpoints.len() as u64;
+            judged.endpoint_lag_failures += of_endpoints.len() as u64;
             let times = served.failed() - of_endpoints.len() as u64;
             if times > 0 {
                 let what = format!("{served}; since {}: {lost:?}", one.since);
-                judged.findings.push(Finding { times, ..Finding::of(Law::LostRequest, &name, what) });
+                judged.findings.push(Finding { times, ..Finding::new(Invariant::LostRequest, &name, what) });
             }
             judged.served.push(served);
         }
@@ -305,7 +304,7 @@ impl Scene {
             let annotations = pod.pod.metadata.annotations.clone().unwrap_or_default();
             let keys = ["belay.dev/managed", "controller.kubernetes.io/pod-deletion-cost"];
             for key in keys.into_iter().filter(|key| annotations.contains_key(*key)) {
-                findings.push(Finding::of(Law::Leftover, &pod.name, format!("the pod still has {key}")));
+                findings.push(Finding::new(Invariant::Leftover, &pod.name, format!("the pod still has {key}")));
             }
         }
         for (web, replicas) in self.webs() {
@@ -314,7 +313,7 @@ impl Scene {
             let surge = surge.or(deployment.metadata.labels.unwrap_or_default().remove("belay.dev/surge"));
             if surge.is_some() || deployment.spec.replicas != i32::try_from(replicas).ok() {
                 let what = format!("{:?} replicas for {replicas}, surge {surge:?}", deployment.spec.replicas);
-                findings.push(Finding::of(Law::Leftover, web.name(), what));
+                findings.push(Finding::new(Invariant::Leftover, web.name(), what));
             }
         }
         Ok(findings)
@@ -331,12 +330,12 @@ impl Scene {
         let log = self.ns.cluster().control_plane().audit_log();
         match crate::audit::writes_since(&log, self.offset, "") {
             Ok((writes, _)) => lines.extend(
-                writes.iter().filter(|write| write.namespace == self.ns.name() && of_it(&write.name)).map(line_of),
+                writes.iter().filter(|write| write.namespace == self.ns.name() && of_it(&write.name)).map(format_write),
             ),
             Err(error) => lines.push(format!("{error:#}")),
         }
         lines.extend(objects.iter().filter(|hold| of_it(&hold.to_string())).map(Value::to_string));
-        let logs = crate::world::Belay::of(self.ns.cluster()).logs();
+        let logs = crate::world::Belay::in_cluster(self.ns.cluster()).logs();
         let own = logs.lines().filter(|line| line.contains(self.ns.name()) && of_it(line));
         lines.extend(own.map(str::to_owned));
         lines.push("----".to_owned());
@@ -344,33 +343,33 @@ impl Scene {
     }
 }
 
-fn line_of(write: &crate::audit::Write) -> String {
+fn format_write(write: &crate::audit::Write) -> String {
     let crate::audit::Write { at, user, verb, resource, name, code, message, .. } = write;
     let spec = &write.body["spec"];
-    let spec = if spec.is_null() { String::new() } else { format!(" {}", short(&spec.to_string())) };
+    let spec = if spec.is_null() { String::new() } else { format!(" {}", truncated(&spec.to_string())) };
     format!("{at} {user} {verb} {resource} {name} → {code} {message}{spec}")
 }
 
 /// Truncates a long text.
-fn short(text: &str) -> String {
+fn truncated(text: &str) -> String {
     const LENGTH: usize = 240;
     text.chars().take(LENGTH).collect()
 }
 
-fn described<'a>(ns: &'a Namespace, name: &str, pods: &Pods) -> Web<'a> {
+fn web_builder<'a>(ns: &'a Namespace, name: &str, pods: &Pods) -> Web<'a> {
     let replicas = i32::try_from(pods.replicas).unwrap_or(1);
     ns.web(name).replicas(replicas).ready_after(pods.ready_after).pre_stop(pods.pre_stop)
 }
 
 /// Creates a Deployment and its policy, and waits until it is available and every webhook replica protects it.
-async fn protected(web: Web<'_>, spec: &str) -> anyhow::Result<Workload> {
+async fn create_protected(web: Web<'_>, spec: &str) -> anyhow::Result<Workload> {
     let ns = web.namespace();
     let web = web.create().await?;
     ns.apply(&policy(web.name(), spec)).await?;
-    web.available(SET_WITHIN).await?;
-    ns.protected(web.name(), SET_WITHIN).await?;
+    web.available(SETUP_WITHIN).await?;
+    ns.protected(web.name(), SETUP_WITHIN).await?;
     let pods = web.pods().await?;
     let pod = pods.first().context("it has no pods")?;
-    Belay::of(ns.cluster()).held_by_all(ns, &pod.name, SET_WITHIN).await?;
+    Belay::in_cluster(ns.cluster()).held_by_all(ns, &pod.name, SETUP_WITHIN).await?;
     Ok(web)
 }

@@ -9,7 +9,7 @@ use kube::api::EvictParams;
 use serde_json::{Value, json};
 
 use super::chaos::Chaos;
-use super::judge::{Finding, Law};
+use super::judge::{Finding, Invariant};
 use super::plan::Setback;
 use crate::world::{FROZEN, Namespace, PodInfo, Workload};
 
@@ -20,7 +20,7 @@ pub(super) const ABANDON_AFTER: Duration = Duration::from_secs(270);
 const STEP_WITHIN: Duration = Duration::from_mins(3);
 
 /// A setback and the objects it applies to.
-pub(super) struct Played<'a> {
+pub(super) struct ActiveSetback<'a> {
     pub(super) setback: Setback,
     pub(super) ns: &'a Namespace,
     pub(super) nodes: &'a [String],
@@ -28,11 +28,11 @@ pub(super) struct Played<'a> {
     pub(super) victim: &'a PodInfo,
 }
 
-impl Played<'_> {
+impl ActiveSetback<'_> {
     /// Injects the setback before the drain.
     pub(super) async fn before(&self, chaos: &Chaos) -> anyhow::Result<()> {
         if matches!(self.setback, Setback::Quota | Setback::Refused) {
-            let _quiet = chaos.quiet.read().await;
+            let _quiet = chaos.api_server_lock.read().await;
             return if self.setback == Setback::Quota {
                 self.ns.quota(0).await
             } else {
@@ -45,7 +45,7 @@ impl Played<'_> {
         match self.setback {
             Setback::Undo => {
                 // An undo cannot be safely retried if its response is lost.
-                let _quiet = chaos.quiet.read().await;
+                let _quiet = chaos.api_server_lock.read().await;
                 self.ns.kubectl(["rollout", "undo", "deployment", self.web.name()]).ok().await?;
             }
             Setback::Pause => self.pause(true).await?,
@@ -70,7 +70,7 @@ impl Played<'_> {
         };
         let status = self.status("outcome").await?.to_string();
         self.ns.eventually("the setback is removed", STEP_WITHIN, async || self.ns.thaw().await).await?;
-        Ok((!status.contains(words)).then(|| Finding::of(Law::Untold, &self.victim.name, status)))
+        Ok((!status.contains(words)).then(|| Finding::new(Invariant::MissingReason, &self.victim.name, status)))
     }
 
     async fn cordon(&self, which: impl Fn(&str) -> bool) -> anyhow::Result<()> {

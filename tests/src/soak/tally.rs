@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use super::judge::{Evictions, Finding, Law};
+use super::judge::{EvictionCounts, Finding, Invariant};
 use super::plan::Target;
-use crate::load::Served;
+use crate::load::LoadStats;
 
 /// Runs with at least this many drains must include a fault. The first fault occurs within seconds ([`super::plan`]),
 /// but a shorter run can finish before it.
-const STRUCK: usize = 20;
+const MIN_DRAINS_WITH_FAULT: usize = 20;
 
 /// What a soak has counted so far.
 #[derive(Debug, Clone, Default)]
@@ -26,16 +26,16 @@ pub struct Tally {
     /// Number of probe evictions, and how many of them no webhook entry responded to.
     pub(super) probes: Option<(usize, usize)>,
     /// Number of drain retries, by reason.
-    pub(super) tries: BTreeMap<&'static str, usize>,
+    pub(super) retries: BTreeMap<&'static str, usize>,
     /// The longest drain, from its first attempt to its success.
     pub(super) longest: Duration,
     pub(super) faults: BTreeMap<&'static str, usize>,
     pub(super) outcomes: BTreeMap<String, usize>,
     pub(super) requests: u64,
     /// Requests that failed because of stale endpoints during a control plane outage.
-    pub(super) of_endpoints: u64,
-    pub(super) evictions: Evictions,
-    pub(super) broken: BTreeMap<Law, u64>,
+    pub(super) endpoint_lag_failures: u64,
+    pub(super) evictions: EvictionCounts,
+    pub(super) violations: BTreeMap<Invariant, u64>,
     /// Bytes in use, by component, at the start and at the end.
     pub(super) memory: Vec<(String, u64, u64)>,
 }
@@ -50,35 +50,39 @@ impl Tally {
     /// nothing, and is not clean.
     pub fn is_clean(&self) -> bool {
         let is_judged = self.requests > 0 && self.evictions.held > 0;
-        let is_struck = self.planned < STRUCK || self.faults.values().any(|count| *count > 0);
-        self.broken.values().all(|count| *count == 0) && self.drained() == self.planned && is_judged && is_struck
+        let is_struck = self.planned < MIN_DRAINS_WITH_FAULT || self.faults.values().any(|count| *count > 0);
+        self.violations.values().all(|count| *count == 0) && self.drained() == self.planned && is_judged && is_struck
     }
 
-    pub(super) fn drained_one(&mut self, target: Target, took: Duration) {
+    pub(super) fn record_drain(&mut self, target: Target, took: Duration) {
         *self.drains.entry(target).or_default() += 1;
         self.longest = self.longest.max(took);
     }
 
-    pub(super) fn served(&mut self, served: &Served) {
+    pub(super) fn record_requests(&mut self, served: &LoadStats) {
         self.requests += served.ok + served.failed();
     }
 
-    pub(super) fn asked(&mut self, more: Evictions) {
+    pub(super) fn record_evictions(&mut self, more: EvictionCounts) {
         self.evictions.asked += more.asked;
         self.evictions.held += more.held;
         self.evictions.unanswered += more.unanswered;
         self.evictions.passed += more.passed;
     }
 
-    pub(super) fn found(&mut self, finding: &Finding) {
-        *self.broken.entry(finding.law).or_default() += finding.times;
+    pub(super) fn record_finding(&mut self, finding: &Finding) {
+        *self.violations.entry(finding.invariant).or_default() += finding.times;
     }
 
     /// Returns a one-line progress report.
     pub(super) fn progress(&self) -> String {
         let faults: usize = self.faults.values().sum();
-        let broken: Vec<String> =
-            self.broken.iter().filter(|(_, count)| **count > 0).map(|(law, count)| format!("{count} {law}")).collect();
+        let broken: Vec<String> = self
+            .violations
+            .iter()
+            .filter(|(_, count)| **count > 0)
+            .map(|(law, count)| format!("{count} {law}"))
+            .collect();
         let verdict = if broken.is_empty() { "no violations".to_owned() } else { broken.join(", ") };
         format!(
             "{:5.1} min  {} of {} drains, {faults} faults, {} requests checked; {verdict}",
@@ -108,8 +112,8 @@ impl Tally {
             "time",
             format!("{:.1} min, longest drain {:.0} s", self.took.as_secs_f64() / 60.0, self.longest.as_secs_f64()),
         );
-        row("drain retries", self.tries.values().sum::<usize>().to_string());
-        for (why, count) in &self.tries {
+        row("drain retries", self.retries.values().sum::<usize>().to_string());
+        for (why, count) in &self.retries {
             row(&format!("… {why}"), count.to_string());
         }
         row("faults", self.faults.values().sum::<usize>().to_string());
@@ -124,15 +128,15 @@ impl Tally {
             row(&format!("holds that ended as {outcome}"), count.to_string());
         }
         row("requests sent", self.requests.to_string());
-        row("… lost to stale endpoints during a control plane outage", self.of_endpoints.to_string());
+        row("… lost to stale endpoints during a control plane outage", self.endpoint_lag_failures.to_string());
         for (component, start, end) in &self.memory {
             row(
                 &format!("memory of {component}, start and end"),
                 format!("{}, {}", mebibytes(*start), mebibytes(*end)),
             );
         }
-        for law in Law::ALL {
-            row(&format!("**{law}**"), format!("**{}**", self.broken.get(&law).copied().unwrap_or_default()));
+        for law in Invariant::ALL {
+            row(&format!("**{law}**"), format!("**{}**", self.violations.get(&law).copied().unwrap_or_default()));
         }
         rows
     }

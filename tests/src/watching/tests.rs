@@ -25,7 +25,7 @@ fn serve_gone(asked: &Mutex<Vec<&'static str>>, request: &Request<Body>) -> Resp
 }
 
 #[test]
-fn a_watch_that_starts_too_late_begins_anew_with_a_list() {
+fn watch_relists_after_410_gone() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
     let asked = Arc::new(Mutex::new(Vec::new()));
     runtime.block_on(async {
@@ -51,31 +51,31 @@ fn key(name: &str, uid: &str) -> Key {
 }
 
 #[test]
-fn what_a_later_list_lacks_is_gone() {
-    let mut known = Known::default();
+fn object_missing_from_a_later_list_is_gone() {
+    let mut known = KnownObjects::default();
     known.begin_list();
-    assert_eq!(known.seen(key("a", "1")), None);
-    assert_eq!(known.seen(key("b", "2")), None);
+    assert_eq!(known.observe(key("a", "1")), None);
+    assert_eq!(known.observe(key("b", "2")), None);
     assert_eq!(known.end_list(), []);
     known.begin_list();
-    known.seen(key("b", "2"));
+    known.observe(key("b", "2"));
     assert_eq!(known.end_list(), [key("a", "1")]);
 }
 
 #[test]
-fn a_namesake_with_another_uid_means_the_first_is_gone() {
-    let mut known = Known::default();
-    known.seen(key("a", "1"));
-    assert_eq!(known.seen(key("a", "1")), None);
-    assert_eq!(known.seen(key("a", "2")), Some(key("a", "1")));
+fn same_name_with_new_uid_means_the_old_object_is_gone() {
+    let mut known = KnownObjects::default();
+    known.observe(key("a", "1"));
+    assert_eq!(known.observe(key("a", "1")), None);
+    assert_eq!(known.observe(key("a", "2")), Some(key("a", "1")));
     known.forget(&key("a", "1"));
     known.begin_list();
     assert_eq!(known.end_list(), [key("a", "2")], "a late deletion of the first leaves the second known");
 }
 
 #[test]
-fn pauses_grow_to_a_second_and_no_further() {
-    let pauses: Vec<u128> = (1..=7).map(|failures| pause_after(failures).as_millis()).collect();
+fn backoff_is_capped_at_one_second() {
+    let pauses: Vec<u128> = (1..=7).map(|failures| backoff(failures).as_millis()).collect();
     assert_eq!(pauses, [50, 100, 200, 400, 800, 1000, 1000]);
-    assert_eq!(pause_after(u32::MAX), LONGEST_PAUSE);
+    assert_eq!(backoff(u32::MAX), MAX_BACKOFF);
 }

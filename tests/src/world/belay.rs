@@ -30,13 +30,13 @@ const NAMESPACE: &str = "belay-system";
 const RELEASE: &str = "belay";
 
 /// The username prefix of Belay's ServiceAccounts.
-pub const USERS: &str = "system:serviceaccount:belay-system:";
+pub const BELAY_USER_PREFIX: &str = "system:serviceaccount:belay-system:";
 
 /// The last path element of the chart's image.
 const IMAGE: &str = "belay";
 
 /// The image exists only on the nodes, not in a registry.
-const ON_THE_NODES: &str = "--set=image.pullPolicy=Never";
+const NEVER_PULL: &str = "--set=image.pullPolicy=Never";
 
 /// Two nodes, so that replicas can be spread across them.
 const SYSTEM_NODES: [&str; 2] = ["system-1", "system-2"];
@@ -58,7 +58,7 @@ pub struct Belay {
 
 impl Belay {
     /// Returns a handle for the Belay that is installed in this cluster.
-    pub fn of(cluster: &Cluster) -> Self {
+    pub fn in_cluster(cluster: &Cluster) -> Self {
         Self { cluster: cluster.clone() }
     }
 
@@ -71,13 +71,13 @@ impl Belay {
     }
 
     /// Makes pods with this image run the `belay` binary at `path`.
-    pub fn play(cluster: &Cluster, image: &str, path: PathBuf) {
+    pub fn register_image(cluster: &Cluster, image: &str, path: PathBuf) {
         let environment = [
             ("BELAY_LISTEN", format!("0.0.0.0:{WEBHOOK_PORT}")),
             ("BELAY_ADMIN_LISTEN", format!("0.0.0.0:{ADMIN_PORT}")),
         ];
         let environment = environment.map(|(name, value)| (name.to_owned(), value)).to_vec();
-        cluster.node_agent().play(image, Program { path, environment });
+        cluster.node_agent().register_program(image, Program { path, environment });
     }
 
     /// Registers Belay's image and creates the nodes for its pods.
@@ -85,7 +85,7 @@ impl Belay {
     /// # Errors
     /// If the binary cannot be built, or an API request fails.
     pub async fn prepare(cluster: &Cluster) -> anyhow::Result<()> {
-        Self::play(cluster, IMAGE, program().await?);
+        Self::register_image(cluster, IMAGE, program().await?);
         let nodes: Api<Node> = Api::all(cluster.client());
         if nodes.get_opt(SYSTEM_NODES[0]).await?.is_none() {
             add_nodes(cluster, &SYSTEM_NODES.map(str::to_owned), &json!({})).await?;
@@ -95,7 +95,7 @@ impl Belay {
 
     pub(super) async fn install(cluster: &Cluster, values: Value) -> anyhow::Result<Self> {
         Self::prepare(cluster).await?;
-        let belay = Self::of(cluster);
+        let belay = Self::in_cluster(cluster);
         belay.helm(&["upgrade", "--install", "--create-namespace"], &values).await?;
         Ok(belay)
     }
@@ -127,8 +127,7 @@ impl Belay {
 
     async fn helm(&self, verb: &[&str], values: &Value) -> anyhow::Result<()> {
         let chart = Self::chart()?;
-        let here =
-            [RELEASE, &chart, "--namespace", NAMESPACE, "--wait", INSTALL_TIMEOUT, ON_THE_NODES, "--values", "-"];
+        let here = [RELEASE, &chart, "--namespace", NAMESPACE, "--wait", INSTALL_TIMEOUT, NEVER_PULL, "--values", "-"];
         let tool = self.cluster.helm(verb.iter().chain(&here)).stdin(&values.to_string());
         let exit = tool.output().await?;
         ensure!(exit.success(), "{exit}\n{}", self.logs());
@@ -223,7 +222,7 @@ impl Belay {
     ///
     /// # Errors
     /// When there is no such pod.
-    pub async fn lose(&self, pod: &PodInfo) -> anyhow::Result<()> {
+    pub async fn force_delete(&self, pod: &PodInfo) -> anyhow::Result<()> {
         let args = ["--namespace", NAMESPACE, "delete", "pod", &pod.name, "--force", "--grace-period=0"];
         self.cluster.kubectl(args).ok().await.map(drop)
     }
@@ -232,7 +231,7 @@ impl Belay {
     ///
     /// # Errors
     /// If that does not happen `within` the timeout.
-    pub async fn whole(&self, within: Duration) -> anyhow::Result<()> {
+    pub async fn wait_until_available(&self, within: Duration) -> anyhow::Result<()> {
         waiting::eventually("Belay is fully available", within, async || {
             for pods in [self.webhook_pods().await?, self.controller_pods().await?] {
                 let names: Vec<_> = pods.iter().map(|pod| (&pod.name, pod.ready, pod.terminating)).collect();
@@ -248,7 +247,7 @@ impl Belay {
     ///
     /// # Errors
     /// If that does not happen `within` the timeout.
-    pub async fn in_endpoints(&self, within: Duration) -> anyhow::Result<()> {
+    pub async fn wait_for_endpoints(&self, within: Duration) -> anyhow::Result<()> {
         let slices: Api<EndpointSlice> = Api::namespaced(self.cluster.client(), NAMESPACE);
         waiting::eventually("each Service of the webhook has its replicas", within, async || {
             for slice in slices.list(&ListParams::default()).await? {
@@ -282,7 +281,7 @@ impl Belay {
     /// # Errors
     /// If the request does not succeed.
     pub async fn metrics(&self, pod: &PodInfo) -> anyhow::Result<String> {
-        let address = self.cluster.reach(&pod.address, ADMIN_PORT)?;
+        let address = self.cluster.resolve(&pod.address, ADMIN_PORT)?;
         let (status, body) = plain_http::get(address, "/metrics").await?;
         ensure!(status.is_success(), "HTTP {status} from /metrics of {}", pod.name);
         Ok(String::from_utf8_lossy(&body).into_owned())
@@ -292,7 +291,7 @@ impl Belay {
     ///
     /// # Errors
     /// If a pod does not respond.
-    pub async fn counted(&self, pods: &[PodInfo], name: &str, labels: &str) -> anyhow::Result<u64> {
+    pub async fn metric_sum(&self, pods: &[PodInfo], name: &str, labels: &str) -> anyhow::Result<u64> {
         let mut sum = 0;
         for pod in pods {
             let text = self.metrics(pod).await?;

@@ -47,7 +47,7 @@ struct Inner {
     /// Set once the shared Belay is installed.
     belay: OnceCell<()>,
     /// The YAML of the CRDs that tests have installed.
-    definitions: tokio::sync::Mutex<BTreeSet<String>>,
+    installed_crds: tokio::sync::Mutex<BTreeSet<String>>,
     resources: Resources,
     end: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
@@ -110,7 +110,7 @@ impl Cluster {
             parts,
             namespaces: AtomicUsize::new(0),
             belay: OnceCell::new(),
-            definitions: tokio::sync::Mutex::default(),
+            installed_crds: tokio::sync::Mutex::default(),
             resources: Resources::default(),
             end: Some(end),
             thread: Some(thread),
@@ -175,14 +175,14 @@ impl Cluster {
     ///
     /// # Errors
     /// If the binary cannot be built.
-    pub async fn command_line(&self) -> anyhow::Result<PathBuf> {
+    pub async fn belay_binary(&self) -> anyhow::Result<PathBuf> {
         belay::program().await
     }
 
     /// Prepares any command to run as a cluster admin.
     pub fn tool<S: AsRef<str>>(&self, program: &Path, args: impl IntoIterator<Item = S>) -> Tool {
         // Keep caches and settings in the work directory, so that the user's files are neither read nor changed.
-        let home = self.control_plane().folder().join("home");
+        let home = self.control_plane().work_dir().join("home");
         Tool::new(self.control_plane().spawner().clone(), program, args)
             .env("KUBECONFIG", self.kubeconfig())
             .env("HELM_CACHE_HOME", home.join("helm/cache"))
@@ -244,15 +244,15 @@ impl Cluster {
     pub async fn belay_with(&self, values: Value) -> anyhow::Result<Belay> {
         let install = async || self.install_belay(values).await.map(drop);
         self.0.belay.get_or_try_init(install).await?;
-        Ok(Belay::of(self))
+        Ok(Belay::in_cluster(self))
     }
 
     pub(super) fn resources(&self) -> &Resources {
         &self.0.resources
     }
 
-    pub(super) fn definitions(&self) -> &tokio::sync::Mutex<BTreeSet<String>> {
-        &self.0.definitions
+    pub(super) fn installed_crds(&self) -> &tokio::sync::Mutex<BTreeSet<String>> {
+        &self.0.installed_crds
     }
 
     /// Kills a pod's containers with SIGKILL. They are restarted as a kubelet would restart them.
@@ -300,14 +300,14 @@ impl Cluster {
     ///
     /// # Errors
     /// If `address` is not an IPv4 address.
-    pub fn reach(&self, address: &str, port: u16) -> anyhow::Result<SocketAddr> {
+    pub fn resolve(&self, address: &str, port: u16) -> anyhow::Result<SocketAddr> {
         let address = address.parse().with_context(|| format!("{address:?} is not an IPv4 address"))?;
-        Ok(self.network().reach(address, port))
+        Ok(self.network().resolve(address, port))
     }
 
     /// Describes the current state of a namespace and of Belay, to help diagnose a failed test.
     pub async fn report(&self, namespace: &str) -> String {
-        report::of(self, namespace).await
+        report::render(self, namespace).await
     }
 }
 

@@ -23,9 +23,9 @@ impl Cluster {
     ///
     /// # Errors
     /// If the API server rejects them.
-    pub async fn crds(&self, yaml: &str) -> anyhow::Result<()> {
+    pub async fn install_crds(&self, yaml: &str) -> anyhow::Result<()> {
         // Hold the lock throughout, or two concurrent callers would both create the CRDs.
-        let mut installed = self.definitions().lock().await;
+        let mut installed = self.installed_crds().lock().await;
         if installed.contains(yaml) {
             return Ok(());
         }
@@ -96,7 +96,7 @@ impl Namespace {
     /// # Errors
     /// When the audit log cannot be read.
     pub fn pod_writes(&self) -> anyhow::Result<Vec<Write>> {
-        let mut writes = self.cluster().writes_by(belay::USERS)?;
+        let mut writes = self.cluster().writes_by(belay::BELAY_USER_PREFIX)?;
         writes.retain(|write| write.namespace == self.name() && write.resource.split('/').next() == Some("pods"));
         Ok(writes)
     }

@@ -11,7 +11,7 @@ use super::Namespace;
 pub const FROZEN: &str = "changes are frozen";
 
 /// Timeout for a new quota or admission policy to take effect, which normally takes seconds.
-const IN_FORCE_WITHIN: Duration = Duration::from_mins(2);
+const ENFORCED_WITHIN: Duration = Duration::from_mins(2);
 
 impl Namespace {
     /// Creates the ResourceQuota `pods`, and waits until it is enforced.
@@ -20,7 +20,7 @@ impl Namespace {
     /// If the quota does not take effect.
     pub async fn quota(&self, pods: usize) -> anyhow::Result<()> {
         self.kubectl(["create", "quota", "pods", &format!("--hard=pods={pods}")]).ok().await?;
-        self.refused(&["run", "probe", "--image=probe"], "exceeded quota").await
+        self.wait_until_denied(&["run", "probe", "--image=probe"], "exceeded quota").await
     }
 
     /// Creates an admission policy that denies all updates to a Deployment until [`Namespace::thaw`] is called.
@@ -37,7 +37,7 @@ impl Namespace {
         self.apply(&object("ValidatingAdmissionPolicy", policy).to_string()).await?;
         let binding = json!({"policyName": self.name(), "validationActions": ["Deny"]});
         self.apply(&object("ValidatingAdmissionPolicyBinding", binding).to_string()).await?;
-        self.refused(&["annotate", "deployment", deployment, "probe=1"], FROZEN).await
+        self.wait_until_denied(&["annotate", "deployment", deployment, "probe=1"], FROZEN).await
     }
 
     /// Deletes the quota and the admission policy.
@@ -50,8 +50,8 @@ impl Namespace {
         self.kubectl(["delete", "--ignore-not-found", "quota/pods", &binding, &policy]).ok().await.map(drop)
     }
 
-    async fn refused(&self, args: &[&str], words: &str) -> anyhow::Result<()> {
-        self.eventually(&format!("the API server responds with {words:?}"), IN_FORCE_WITHIN, async || {
+    async fn wait_until_denied(&self, args: &[&str], words: &str) -> anyhow::Result<()> {
+        self.eventually(&format!("the API server responds with {words:?}"), ENFORCED_WITHIN, async || {
             let exit = self.kubectl(args.iter().chain(&["--dry-run=server"])).output().await?;
             ensure!(exit.text().contains(words), "{exit}");
             Ok(())

@@ -35,7 +35,7 @@ impl Drop for Paused {
 ///
 /// # Errors
 /// When the pod has no process of its own.
-pub fn resident(pod: &PodInfo) -> anyhow::Result<u64> {
+pub fn resident_memory(pod: &PodInfo) -> anyhow::Result<u64> {
     let path = format!("/proc/{}/status", process_of(pod)?.as_raw_nonzero());
     let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
     let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:"));

@@ -25,14 +25,14 @@ const NAME: &str = "belay-webhook.belay-system.svc";
 
 /// A TLS client that connects to webhook replicas as the API server does.
 #[derive(Clone)]
-pub struct Caller(TlsConnector);
+pub struct ReplicaClient(TlsConnector);
 
-impl Caller {
+impl ReplicaClient {
     /// Creates a client that trusts the `caBundle` in the webhook configuration.
     ///
     /// # Errors
     /// If the webhook configuration has no valid `caBundle`.
-    pub async fn trusting(ns: &Namespace) -> anyhow::Result<Self> {
+    pub async fn from_ca_bundle(ns: &Namespace) -> anyhow::Result<Self> {
         let configurations: Api<ValidatingWebhookConfiguration> = Api::all(ns.client());
         let mut entries = configurations.get("belay").await?.webhooks.into_iter().flatten();
         let bundle = entries.next().and_then(|entry| entry.client_config.ca_bundle);
@@ -49,12 +49,12 @@ impl Caller {
     ///
     /// # Errors
     /// If the certificate is not trusted, or the connection closes.
-    pub async fn shake_hands(&self, stream: TcpStream) -> anyhow::Result<TlsStream<TcpStream>> {
+    pub async fn handshake(&self, stream: TcpStream) -> anyhow::Result<TlsStream<TcpStream>> {
         Ok(self.0.connect(ServerName::try_from(NAME)?, stream).await?)
     }
 
     /// Sends a dry-run eviction review to a replica, and returns the response text.
-    async fn asks(&self, address: SocketAddr, ns: &Namespace, pod: &str) -> anyhow::Result<String> {
+    async fn dry_run_eviction(&self, address: SocketAddr, ns: &Namespace, pod: &str) -> anyhow::Result<String> {
         let review = json!({
             "apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview",
             "request": {
@@ -66,7 +66,7 @@ impl Caller {
         .to_string();
         let request =
             format!("{}content-length: {}\r\nconnection: close\r\n\r\n{review}", eviction_head(), review.len());
-        let mut stream = self.shake_hands(TcpStream::connect(address).await?).await?;
+        let mut stream = self.handshake(TcpStream::connect(address).await?).await?;
         stream.write_all(request.as_bytes()).await?;
         let mut answer = Vec::new();
         stream.read_to_end(&mut answer).await?;
@@ -87,7 +87,7 @@ impl Belay {
     pub async fn replicas(&self, ns: &Namespace) -> anyhow::Result<Vec<SocketAddr>> {
         let pods = self.webhook_pods().await?;
         ensure!(!pods.is_empty(), "there are no webhook replicas");
-        pods.iter().map(|pod| ns.cluster().reach(&pod.address, WEBHOOK_PORT)).collect()
+        pods.iter().map(|pod| ns.cluster().resolve(&pod.address, WEBHOOK_PORT)).collect()
     }
 
     /// Waits until every webhook replica would hold this pod's eviction. Each replica watches policies independently.
@@ -96,9 +96,9 @@ impl Belay {
     /// If a replica would not hold it `within` the timeout.
     pub async fn held_by_all(&self, ns: &Namespace, pod: &str, within: Duration) -> anyhow::Result<()> {
         eventually(&format!("every replica would hold {pod}"), within, async || {
-            let caller = Caller::trusting(ns).await?;
+            let caller = ReplicaClient::from_ca_bundle(ns).await?;
             for address in self.replicas(ns).await? {
-                let answer = caller.asks(address, ns, pod).await?;
+                let answer = caller.dry_run_eviction(address, ns, pod).await?;
                 ensure!(answer.contains("would be held"), "{address}: {answer}");
             }
             Ok(())

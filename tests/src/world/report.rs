@@ -15,7 +15,7 @@ const LOG_LINES: usize = 40;
 /// Number of trailing lines shown from each listing.
 const LISTED_LINES: usize = 60;
 
-pub(super) async fn of(cluster: &Cluster, namespace: &str) -> String {
+pub(super) async fn render(cluster: &Cluster, namespace: &str) -> String {
     let mut report = format!("======== cluster state (namespace {namespace})\n");
     for problem in cluster.control_plane().problems().all() {
         let _ = writeln!(report, "-------- {problem}");

@@ -26,7 +26,7 @@ type Edit = Box<dyn FnOnce(&mut Deployment)>;
 pub struct Web<'a> {
     namespace: &'a Namespace,
     name: String,
-    described: Value,
+    deployment: Value,
     edits: Vec<Edit>,
 }
 
@@ -50,7 +50,7 @@ impl<'a> Web<'a> {
                 },
             },
         });
-        Self { namespace, name: name.to_owned(), described, edits: Vec::new() }
+        Self { namespace, name: name.to_owned(), deployment: described, edits: Vec::new() }
     }
 
     pub fn namespace(&self) -> &'a Namespace {
@@ -67,7 +67,7 @@ impl<'a> Web<'a> {
     /// Merges this into the Deployment.
     #[must_use]
     fn with(mut self, patch: &Value) -> Self {
-        merge(&mut self.described, patch);
+        merge(&mut self.deployment, patch);
         self
     }
 
@@ -113,7 +113,7 @@ impl<'a> Web<'a> {
     #[must_use]
     pub fn pre_stop(mut self, seconds: i64) -> Self {
         let sleep = json!({ "preStop": { "sleep": { "seconds": seconds } } });
-        self.described["spec"]["template"]["spec"]["containers"][0]["lifecycle"] = sleep;
+        self.deployment["spec"]["template"]["spec"]["containers"][0]["lifecycle"] = sleep;
         self
     }
 
@@ -168,7 +168,7 @@ impl<'a> Web<'a> {
     /// If the API server rejects either.
     pub async fn create(self) -> anyhow::Result<Workload> {
         let name = self.name;
-        let mut deployment: Deployment = serde_json::from_value(self.described)?;
+        let mut deployment: Deployment = serde_json::from_value(self.deployment)?;
         self.namespace.pin(deployment.spec.template.spec.get_or_insert_default());
         for edit in self.edits {
             edit(&mut deployment);
@@ -180,7 +180,7 @@ impl<'a> Web<'a> {
                 "ports": [{ "name": "http", "port": SERVICE_PORT, "targetPort": "http" }],
             },
         }))?;
-        let workload = Workload::of(self.namespace, &name);
+        let workload = Workload::named(self.namespace, &name);
         let params = PostParams::default();
         workload
             .deployments
@@ -267,7 +267,7 @@ impl From<Pod> for PodInfo {
 
 impl Workload {
     /// Returns a handle for an existing Deployment, however it was created.
-    pub fn of(namespace: &Namespace, name: &str) -> Self {
+    pub fn named(namespace: &Namespace, name: &str) -> Self {
         Self {
             name: name.to_owned(),
             deployments: namespace.api(),
@@ -328,7 +328,7 @@ impl Workload {
     /// # Errors
     /// If the request fails.
     pub async fn pods(&self) -> anyhow::Result<Vec<PodInfo>> {
-        let list = self.pods.list(&self.mine()).await?;
+        let list = self.pods.list(&self.by_app_label()).await?;
         let mut pods: Vec<PodInfo> = list.items.into_iter().map(PodInfo::from).collect();
         pods.sort_by_key(|info| {
             let created = info.pod.metadata.creation_timestamp.clone();
@@ -357,7 +357,7 @@ impl Workload {
     /// # Errors
     /// If the request fails.
     pub async fn replica_sets(&self) -> anyhow::Result<Vec<ReplicaSet>> {
-        let mut sets = self.replica_sets.list(&self.mine()).await?.items;
+        let mut sets = self.replica_sets.list(&self.by_app_label()).await?.items;
         sets.sort_by_key(|set| (set.metadata.creation_timestamp.clone(), set.name_any()));
         Ok(sets)
     }
@@ -375,7 +375,7 @@ impl Workload {
     ///
     /// # Errors
     /// If the API server rejects the patch.
-    pub async fn release(&self, version: &str) -> anyhow::Result<Deployment> {
+    pub async fn roll_out(&self, version: &str) -> anyhow::Result<Deployment> {
         let annotations = json!({ "example.com/version": version });
         self.patch(json!({ "spec": { "template": { "metadata": { "annotations": annotations } } } })).await
     }
@@ -388,7 +388,7 @@ impl Workload {
         self.patch(json!({ "spec": { "replicas": replicas } })).await
     }
 
-    fn mine(&self) -> ListParams {
+    fn by_app_label(&self) -> ListParams {
         ListParams::default().labels(&format!("app={}", self.name))
     }
 }

@@ -3,50 +3,54 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::arc::{Listener, Player};
+use belay_e2e::arc::{ArcSimulator, Listener};
 use belay_e2e::world::{Belay, Namespace, PodInfo};
 use serde_json::json;
 
 use crate::busy::stage::{PATIENCE, lifecycle, off};
 use crate::busy_support::{
-    BUSY, IDLE, KARPENTER, NOTHING, RECORD, SAFE, WORKING, ensure_told, mark, patch_metadata, record, told, values,
-    worker, written,
+    BUSY, IDLE, KARPENTER, NOTHING, RECORD, SAFE, WORKING, ensure_hints, mark, patch_metadata, record, values,
+    wait_for_hints, worker, written_pods,
 };
 
 /// Labels and annotations. Label keys have the prefix `label:`.
 type Metadata = BTreeMap<String, String>;
 
 #[test]
-fn switching_the_hints_off_removes_what_belay_wrote_and_nothing_of_anybody_elses() {
+fn disabling_hints_removes_only_belays_values() {
     let values = values().unwrap();
     lifecycle("off", &values, async |ns: &Namespace, belay: &Belay| {
-        let scene = Scene::set(ns).await?;
-        let left = scene.left(ns).await?;
+        let scene = Scene::create(ns).await?;
+        let left = scene.expected_after_cleanup(ns).await?;
         belay.upgrade(off()).await?;
-        scene.is_left_with(ns, &left).await?;
-        let quiet = written(ns)?.len();
-        scene.lives_on_untold(ns).await?;
-        ensure!(written(ns)?.len() == quiet, "writes after hints were disabled: {:?}", &written(ns)?[quiet..]);
+        scene.ensure_metadata(ns, &left).await?;
+        let quiet = written_pods(ns)?.len();
+        scene.ensure_unmanaged(ns).await?;
+        ensure!(
+            written_pods(ns)?.len() == quiet,
+            "writes after hints were disabled: {:?}",
+            &written_pods(ns)?[quiet..]
+        );
         // Enable hints again. A value that another client took over is not modified.
         belay.upgrade(crate::busy_support::values()?).await?;
         for runner in [&scene.busy, &scene.begun] {
-            told(ns, runner, WORKING, &[]).await?;
+            wait_for_hints(ns, runner, WORKING, &[]).await?;
         }
-        told(ns, &scene.idle, IDLE, &[]).await?;
-        told(ns, &scene.changed, NOTHING, &[(SAFE, "false")]).await?;
+        wait_for_hints(ns, &scene.idle, IDLE, &[]).await?;
+        wait_for_hints(ns, &scene.changed, NOTHING, &[(SAFE, "false")]).await?;
         Ok(())
     });
 }
 
 #[test]
-fn uninstalling_removes_what_belay_wrote_and_nothing_of_anybody_elses() {
+fn uninstall_removes_only_belays_values() {
     let values = values().unwrap();
     lifecycle("uninstalled", &values, async |ns: &Namespace, belay: &Belay| {
-        let scene = Scene::set(ns).await?;
-        let left = scene.left(ns).await?;
+        let scene = Scene::create(ns).await?;
+        let left = scene.expected_after_cleanup(ns).await?;
         belay.uninstall().await?;
-        scene.is_left_with(ns, &left).await?;
-        scene.lives_on_untold(ns).await?;
+        scene.ensure_metadata(ns, &left).await?;
+        scene.ensure_unmanaged(ns).await?;
         let jobs = ns.cluster().kubectl(["--namespace", "belay-system", "get", "jobs,pods", "-o", "name"]).ok().await?;
         ensure!(!jobs.contains("cleanup"), "{jobs}");
         Ok(())
@@ -55,7 +59,7 @@ fn uninstalling_removes_what_belay_wrote_and_nothing_of_anybody_elses() {
 
 /// Runners and pods in every hint state.
 struct Scene<'a> {
-    arc: Player<'a>,
+    arc: ArcSimulator<'a>,
     busy: String,
     idle: String,
     /// A runner that starts a job after Belay is disabled.
@@ -64,17 +68,17 @@ struct Scene<'a> {
 }
 
 impl<'a> Scene<'a> {
-    async fn set(ns: &'a Namespace) -> anyhow::Result<Self> {
+    async fn create(ns: &'a Namespace) -> anyhow::Result<Self> {
         ns.nodes(1).await?;
-        let arc = Player::start(ns).await?;
+        let arc = ArcSimulator::start(ns).await?;
         let metadata =
             json!({ "annotations": { "example.com/team": "build" }, "labels": { "example.com/tier": "ci" } });
-        let set = arc.set("linux", &json!({ "metadata": metadata })).await?;
-        let runners = arc.runners(&set, 4, PATIENCE).await?;
+        let set = arc.create_set("linux", &json!({ "metadata": metadata })).await?;
+        let runners = arc.create_runners(&set, 4, PATIENCE).await?;
         let [busy, idle, begun, stripped] = <[String; 4]>::try_from(runners).ok().context("not four runners")?;
         for runner in [&busy, &stripped] {
             arc.assign(runner, Listener::New).await?;
-            told(ns, runner, WORKING, &[]).await?;
+            wait_for_hints(ns, runner, WORKING, &[]).await?;
         }
         // Remove the hint repeatedly, until Belay records that it stopped managing it.
         ns.eventually("Belay stops managing the hint", PATIENCE, async || {
@@ -90,7 +94,7 @@ impl<'a> Scene<'a> {
         let changed = "changed".to_owned();
         worker(ns, &changed, "all-hints", "nothing").await?;
         patch_metadata(ns, &changed, json!({ "annotations": { SAFE: "false" } })).await?;
-        told(ns, &changed, NOTHING, &[(SAFE, "false")]).await?;
+        wait_for_hints(ns, &changed, NOTHING, &[(SAFE, "false")]).await?;
         // A pod that is created with its own values.
         let own = json!({
             "name": "own", "annotations": { SAFE: "true" },
@@ -107,12 +111,12 @@ impl<'a> Scene<'a> {
             Ok(())
         })
         .await?;
-        told(ns, "finished", IDLE, &[]).await?;
+        wait_for_hints(ns, "finished", IDLE, &[]).await?;
         Ok(Self { arc, busy, idle, begun, changed })
     }
 
     /// Returns each pod's metadata without the values that Belay recorded as its own.
-    async fn left(&self, ns: &Namespace) -> anyhow::Result<BTreeMap<String, Metadata>> {
+    async fn expected_after_cleanup(&self, ns: &Namespace) -> anyhow::Result<BTreeMap<String, Metadata>> {
         let mut left = BTreeMap::new();
         let mut ours = 0;
         for pod in ns.pods("").await? {
@@ -128,7 +132,7 @@ impl<'a> Scene<'a> {
         Ok(left)
     }
 
-    async fn is_left_with(&self, ns: &Namespace, expected: &BTreeMap<String, Metadata>) -> anyhow::Result<()> {
+    async fn ensure_metadata(&self, ns: &Namespace, expected: &BTreeMap<String, Metadata>) -> anyhow::Result<()> {
         for pod in ns.pods("").await? {
             let all = metadata(&pod);
             let expected = expected.get(&pod.name).with_context(|| format!("{} is new", pod.name))?;
@@ -139,12 +143,12 @@ impl<'a> Scene<'a> {
     }
 
     /// Checks that new jobs and runners get no hints, and that their evictions are allowed.
-    async fn lives_on_untold(&self, ns: &Namespace) -> anyhow::Result<()> {
+    async fn ensure_unmanaged(&self, ns: &Namespace) -> anyhow::Result<()> {
         self.arc.assign(&self.begun, Listener::New).await?;
-        let set = self.arc.set("later", &json!({})).await?;
-        let runners = self.arc.runners(&set, 1, PATIENCE).await?;
+        let set = self.arc.create_set("later", &json!({})).await?;
+        let runners = self.arc.create_runners(&set, 1, PATIENCE).await?;
         for runner in runners.iter().chain([&self.begun]) {
-            ensure_told(&ns.pod_info(runner).await?, NOTHING, &[])?;
+            ensure_hints(&ns.pod_info(runner).await?, NOTHING, &[])?;
         }
         let later = runners.first().context("no runner")?;
         self.arc.assign(later, Listener::Old).await?;

@@ -8,10 +8,10 @@ use crate::busy::stage::{PATIENCE, lifecycle, off};
 use crate::busy_support::PRESETS;
 
 /// The expected message. Detecting this mistake requires the CRD schema from the cluster.
-const NAMED: &str = "rule typo: states[0] (Busy): owner.status has no field stat; did you mean state?";
+const MISTAKE: &str = "rule typo: states[0] (Busy): owner.status has no field stat; did you mean state?";
 
 #[test]
-fn a_field_that_the_owner_does_not_have_is_named_by_an_upgrade_and_ends_a_first_installation() {
+fn unknown_owner_field_warns_on_upgrade_and_fails_install() {
     let rule = json!({
         "name": "typo",
         "podSelector": { "matchLabels": { "app": "game" } },
@@ -25,7 +25,7 @@ fn a_field_that_the_owner_does_not_have_is_named_by_an_upgrade_and_ends_a_first_
         ns.eventually("only this mistake is reported", PATIENCE, async || {
             let events = get("events").await?;
             let told: Vec<_> = events.lines().filter(|line| line.contains("ConfigurationMistake")).collect();
-            ensure!(!told.is_empty() && told.iter().all(|line| line.contains(NAMED)), "{told:?}");
+            ensure!(!told.is_empty() && told.iter().all(|line| line.contains(MISTAKE)), "{told:?}");
             Ok(())
         })
         .await?;
@@ -33,7 +33,7 @@ fn a_field_that_the_owner_does_not_have_is_named_by_an_upgrade_and_ends_a_first_
         // Helm treats the second attempt as an upgrade.
         for _ in 0..2 {
             let refusal = ns.cluster().install_belay(values.clone()).await.err().context("it was installed")?;
-            let expected = format!("invalid configuration /etc/belay-check/rules.yaml: busyHints.rules: {NAMED}");
+            let expected = format!("invalid configuration /etc/belay-check/rules.yaml: busyHints.rules: {MISTAKE}");
             ensure!(refusal.to_string().contains(&expected), "{refusal}");
             ensure!(get("deployments").await?.is_empty(), "something was installed");
         }

@@ -7,7 +7,7 @@ use anyhow::{Context as _, ensure};
 use belay_e2e::world::{Belay, Cluster, Namespace, PodInfo, test_on};
 use serde_json::{Value, json};
 
-use crate::busy_support::{SYSTEMS, ensure_told};
+use crate::busy_support::{PRESET_CRDS, ensure_hints};
 
 /// Timeout for reconciling 100 pods, or for a rollout of Belay, on a loaded machine.
 pub(crate) const PATIENCE: Duration = Duration::from_mins(3);
@@ -26,22 +26,22 @@ pub(crate) fn lifecycle(name: &str, values: &Value, body: impl AsyncFnOnce(&Name
     let _alone = STAGE.lock().unwrap_or_else(PoisonError::into_inner);
     let cluster = Cluster::shared("busy");
     test_on(&cluster, name, async |ns: &Namespace| {
-        for definitions in SYSTEMS {
-            cluster.crds(definitions).await?;
+        for definitions in PRESET_CRDS {
+            cluster.install_crds(definitions).await?;
         }
         let belay = cluster.install_belay(values.clone()).await?;
-        leads(ns, &belay).await?;
+        wait_for_leader(ns, &belay).await?;
         body(ns, &belay).await
     });
 }
 
 /// Waits until a controller is the leader.
-pub(crate) async fn leads(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
+pub(crate) async fn wait_for_leader(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
     ns.eventually("a leader is elected", PATIENCE, async || belay.leader().await.map(drop)).await
 }
 
 /// Waits until each runner has the given hints.
-pub(crate) async fn all_told<'a>(
+pub(crate) async fn wait_for_all_hints<'a>(
     ns: &Namespace,
     runners: impl IntoIterator<Item = (&'a String, &'a [(&'a str, &'a str)])> + Clone,
 ) -> anyhow::Result<()> {
@@ -49,7 +49,7 @@ pub(crate) async fn all_told<'a>(
         let pods = ns.pods("actions-ephemeral-runner=True").await?;
         for (name, marks) in runners.clone() {
             let pod: &PodInfo = pods.iter().find(|pod| pod.name == *name).context("a runner is gone")?;
-            ensure_told(pod, marks, &[])?;
+            ensure_hints(pod, marks, &[])?;
         }
         Ok(())
     })
@@ -58,7 +58,7 @@ pub(crate) async fn all_told<'a>(
 
 /// Checks that exactly these runners were written, once each, after the first `before` writes.
 pub(crate) fn ensure_written(ns: &Namespace, before: usize, runners: &[String]) -> anyhow::Result<()> {
-    let mut since = crate::busy_support::written(ns)?.split_off(before);
+    let mut since = crate::busy_support::written_pods(ns)?.split_off(before);
     let mut expected = runners.to_vec();
     since.sort();
     expected.sort();

@@ -1,23 +1,23 @@
 //! Enabling busy hints in a cluster that already runs jobs.
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::arc::{Listener, Player};
+use belay_e2e::arc::{ArcSimulator, Listener};
 use belay_e2e::world::{Belay, Namespace};
 use kube::api::{Patch, PatchParams};
 use serde_json::json;
 
-use crate::busy::stage::{PATIENCE, all_told, ensure_written, lifecycle, off};
-use crate::busy_support::{IDLE, NOTHING, WORKING, ensure_told, patch_metadata, told, values, written};
+use crate::busy::stage::{PATIENCE, ensure_written, lifecycle, off, wait_for_all_hints};
+use crate::busy_support::{IDLE, NOTHING, WORKING, ensure_hints, patch_metadata, values, wait_for_hints, written_pods};
 
 #[test]
-fn a_hundred_runners_that_were_there_before_are_told_within_one_pass_and_then_follow_their_jobs() {
+fn hundred_existing_runners_get_hints_and_follow_their_jobs() {
     lifecycle("hundred", &off(), async |ns: &Namespace, belay: &Belay| {
         ns.nodes(2).await?;
-        let arc = Player::start(ns).await?;
+        let arc = ArcSimulator::start(ns).await?;
         let (mut busy, mut idle) = (Vec::new(), Vec::new());
         for (name, count) in [("old", 34), ("new", 33), ("mixed", 33)] {
-            let set = arc.set(name, &json!({})).await?;
-            let runners = arc.runners(&set, count, PATIENCE).await?;
+            let set = arc.create_set(name, &json!({})).await?;
+            let runners = arc.create_runners(&set, count, PATIENCE).await?;
             for (index, runner) in runners.into_iter().enumerate() {
                 // A third of the runners already have a job.
                 if index % 3 == 0 {
@@ -29,7 +29,7 @@ fn a_hundred_runners_that_were_there_before_are_told_within_one_pass_and_then_fo
             }
         }
         for pod in ns.pods("actions-ephemeral-runner=True").await? {
-            ensure_told(&pod, NOTHING, &[])?;
+            ensure_hints(&pod, NOTHING, &[])?;
         }
 
         belay.upgrade(values()?).await?;
@@ -39,7 +39,7 @@ fn a_hundred_runners_that_were_there_before_are_told_within_one_pass_and_then_fo
             busy.into_iter().chain(idle.iter().cloned().map(|name| (name, IDLE))).collect::<Vec<_>>()
         };
         let expected = is(&busy, &waiting);
-        all_told(ns, expected.iter().map(|(name, marks)| (name, *marks))).await?;
+        wait_for_all_hints(ns, expected.iter().map(|(name, marks)| (name, *marks))).await?;
         let all: Vec<_> = busy.iter().chain(&waiting).cloned().collect();
         ensure!(all.len() == 100, "{} runners", all.len());
         ensure_written(ns, 0, &all)?;
@@ -51,9 +51,9 @@ fn a_hundred_runners_that_were_there_before_are_told_within_one_pass_and_then_fo
         let waiting: Vec<_> = waiting.into_iter().filter(|runner| !begun.contains(runner)).collect();
         busy.extend(begun.iter().cloned());
         let expected = is(&busy, &waiting);
-        all_told(ns, expected.iter().map(|(name, marks)| (name, *marks))).await?;
+        wait_for_all_hints(ns, expected.iter().map(|(name, marks)| (name, *marks))).await?;
         ensure_written(ns, all.len(), &begun)?;
-        quiet(ns, &arc, &waiting).await?;
+        ensure_no_unrelated_writes(ns, &arc, &waiting).await?;
         ensure!(arc.lost().is_empty(), "{:?}", arc.lost());
         Ok(())
     });
@@ -61,8 +61,8 @@ fn a_hundred_runners_that_were_there_before_are_told_within_one_pass_and_then_fo
 
 /// Checks that unrelated changes to runners and pods cause no writes. Then starts one job, whose pod must be the
 /// only one written.
-async fn quiet(ns: &Namespace, arc: &Player<'_>, waiting: &[String]) -> anyhow::Result<()> {
-    let before = written(ns)?.len();
+async fn ensure_no_unrelated_writes(ns: &Namespace, arc: &ArcSimulator<'_>, waiting: &[String]) -> anyhow::Result<()> {
+    let before = written_pods(ns)?.len();
     let (marker, others) = waiting.split_first().context("no idle runner")?;
     for runner in others {
         let message = Patch::Merge(json!({ "status": { "message": "waiting" } }));
@@ -70,7 +70,7 @@ async fn quiet(ns: &Namespace, arc: &Player<'_>, waiting: &[String]) -> anyhow::
         patch_metadata(ns, runner, json!({ "annotations": { "example.com/seen": "yes" } })).await?;
     }
     arc.assign(marker, Listener::New).await?;
-    told(ns, marker, WORKING, &[]).await?;
+    wait_for_hints(ns, marker, WORKING, &[]).await?;
     ensure_written(ns, before, std::slice::from_ref(marker))
 }
 

@@ -16,7 +16,7 @@ use crate::certificates::stage::NAME;
 /// The remaining validity of a backdated CA. A leaf is valid from one hour before it is signed and never outlives
 /// its CA. With less than 30 minutes left, a new leaf is already past two thirds of its lifetime, so a replica
 /// renews it at every check.
-const LEFT: SignedDuration = SignedDuration::from_mins(29);
+const REMAINING_VALIDITY: SignedDuration = SignedDuration::from_mins(29);
 
 /// A CA that Belay does not manage.
 pub(crate) struct Authority(CertifiedIssuer<'static, KeyPair>);
@@ -50,7 +50,7 @@ impl Authority {
     }
 
     /// Returns Secret data with the CA's certificate and key.
-    pub(crate) fn itself(&self) -> SecretData {
+    pub(crate) fn secret_data(&self) -> SecretData {
         data(&self.pem(), self.0.key(), &self.pem())
     }
 }
@@ -74,8 +74,8 @@ fn data(certificate: &str, key: &KeyPair, authority: &str) -> SecretData {
 
 /// Returns a CA Secret that is halfway through a one-hour lifetime. The CA is not due for rotation, but its leaves
 /// are renewed continuously.
-pub(crate) fn of_an_hour() -> anyhow::Result<CaSecret> {
-    let end = clock::now() + LEFT;
+pub(crate) fn one_hour_ca() -> anyhow::Result<CaSecret> {
+    let end = clock::now() + REMAINING_VALIDITY;
     let calendar = |at: Timestamp| {
         let seconds = u64::try_from(at.as_second()).unwrap_or_default();
         rcgen::date_time_ymd(1970, 1, 1) + std::time::Duration::from_secs(seconds)
@@ -83,13 +83,13 @@ pub(crate) fn of_an_hour() -> anyhow::Result<CaSecret> {
     let authority = Authority::with("one-hour CA", |params| {
         (params.not_before, params.not_after) = (calendar(end - SignedDuration::from_hours(1)), calendar(end));
     })?;
-    Ok(CaSecret::parse(&authority.itself())?)
+    Ok(CaSecret::parse(&authority.secret_data())?)
 }
 
 /// Returns a CA Secret as if restored from a backup that is almost a year old. The CA is due for rotation, and the
 /// Secret does not include the current CA.
-pub(crate) fn of_last_year() -> anyhow::Result<CaSecret> {
-    let made = clock::now() + LEFT - CA_LIFETIME;
+pub(crate) fn year_old_ca() -> anyhow::Result<CaSecret> {
+    let made = clock::now() + REMAINING_VALIDITY - CA_LIFETIME;
     let step = Step::Create { keep: Vec::new() };
     step.apply(None, "belay-ca", made)?.context("a first Secret is written")
 }

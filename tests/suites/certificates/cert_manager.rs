@@ -30,7 +30,7 @@ use crate::certificates::stage::SYSTEM;
 const INJECT: &str = "cert-manager.io/inject-ca-from";
 
 /// The retry interval, for example while a Secret does not exist yet.
-const AGAIN: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The running controller and cainjector. Dropping this stops them, but does not delete their objects.
 pub(crate) struct CertManager<'a> {
@@ -40,11 +40,11 @@ pub(crate) struct CertManager<'a> {
 
 impl<'a> CertManager<'a> {
     /// Installs the CRDs, and starts the controller and the cainjector.
-    pub(crate) async fn play(ns: &'a Namespace) -> anyhow::Result<Self> {
+    pub(crate) async fn start(ns: &'a Namespace) -> anyhow::Result<Self> {
         let definitions = tokio::task::spawn_blocking(programs::cert_manager).await;
-        ns.cluster().crds(&definitions.context("the download was interrupted")??).await?;
+        ns.cluster().install_crds(&definitions.context("the download was interrupted")??).await?;
         let runtime = ns.cluster().runtime();
-        let controller = runtime.spawn(control(ns.client()));
+        let controller = runtime.spawn(run_controller(ns.client()));
         let injector = runtime.spawn(inject(ns.client()));
         Ok(Self { ns, _works: [controller, injector].map(AbortOnDropHandle::new) })
     }
@@ -66,12 +66,12 @@ fn certificates(client: &Client) -> Api<DynamicObject> {
 }
 
 /// Issues each Certificate that has no Secret yet.
-async fn control(client: Client) {
+async fn run_controller(client: Client) {
     let mut events = std::pin::pin!(changes_of(certificates(&client)));
     while events.next().await.is_some() {
         while let Err(not_yet) = issue_missing(&client).await {
             tracing::debug!("the simulated cert-manager waits: {not_yet:#}");
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
 }
@@ -107,7 +107,7 @@ async fn issue(client: &Client, certificate: &DynamicObject) -> anyhow::Result<(
             (pem.clone(), pem)
         }
         (_, Value::String(secret)) => {
-            let text = texts(client, secret).await?;
+            let text = secret_reader(client, secret).await?;
             let signer = Issuer::from_ca_cert_pem(&text("tls.crt")?, KeyPair::from_pem(&text("tls.key")?)?)?;
             (params.signed_by(&key, &signer)?.pem(), text("tls.crt")?)
         }
@@ -147,7 +147,10 @@ fn params(spec: &Value) -> anyhow::Result<CertificateParams> {
 }
 
 /// Reads a Secret in Belay's namespace, and returns a function that looks up its values.
-async fn texts(client: &Client, secret: &str) -> anyhow::Result<impl Fn(&str) -> anyhow::Result<String> + use<>> {
+async fn secret_reader(
+    client: &Client,
+    secret: &str,
+) -> anyhow::Result<impl Fn(&str) -> anyhow::Result<String> + use<>> {
     let secrets: Api<Secret> = Api::namespaced(client.clone(), SYSTEM);
     let data = secrets.get(secret).await?.data.unwrap_or_default();
     Ok(move |key: &str| {
@@ -164,25 +167,25 @@ async fn inject(client: Client) {
     let of_mutating = changes(mutating, watcher::Config::default()).map(drop);
     let mut events = std::pin::pin!(futures::stream::select(of_validating, of_mutating));
     while events.next().await.is_some() {
-        while let Err(not_yet) = fill_all(&client).await {
+        while let Err(not_yet) = inject_all(&client).await {
             tracing::debug!("the simulated cainjector waits: {not_yet:#}");
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
 }
 
-async fn fill_all(client: &Client) -> anyhow::Result<()> {
+async fn inject_all(client: &Client) -> anyhow::Result<()> {
     let validating: Api<ValidatingWebhookConfiguration> = Api::all(client.clone());
     for mut found in validating.list(&ListParams::default()).await? {
-        let Some(bundle) = wanted(client, found.annotations().get(INJECT)).await? else { continue };
-        if fill(found.webhooks.iter_mut().flatten().map(|entry| &mut entry.client_config), &bundle) {
+        let Some(bundle) = requested_ca(client, found.annotations().get(INJECT)).await? else { continue };
+        if set_ca_bundle(found.webhooks.iter_mut().flatten().map(|entry| &mut entry.client_config), &bundle) {
             validating.replace(&found.name_any(), &PostParams::default(), &found).await?;
         }
     }
     let mutating: Api<MutatingWebhookConfiguration> = Api::all(client.clone());
     for mut found in mutating.list(&ListParams::default()).await? {
-        let Some(bundle) = wanted(client, found.annotations().get(INJECT)).await? else { continue };
-        if fill(found.webhooks.iter_mut().flatten().map(|entry| &mut entry.client_config), &bundle) {
+        let Some(bundle) = requested_ca(client, found.annotations().get(INJECT)).await? else { continue };
+        if set_ca_bundle(found.webhooks.iter_mut().flatten().map(|entry| &mut entry.client_config), &bundle) {
             mutating.replace(&found.name_any(), &PostParams::default(), &found).await?;
         }
     }
@@ -190,18 +193,18 @@ async fn fill_all(client: &Client) -> anyhow::Result<()> {
 }
 
 /// Returns the CA that an injection annotation refers to.
-async fn wanted(client: &Client, annotation: Option<&String>) -> anyhow::Result<Option<ByteString>> {
+async fn requested_ca(client: &Client, annotation: Option<&String>) -> anyhow::Result<Option<ByteString>> {
     let Some(annotation) = annotation else { return Ok(None) };
     let (namespace, name) = annotation.split_once('/').context("not namespace/name")?;
     ensure!(namespace == SYSTEM, "a Certificate of {namespace}");
     let certificate = certificates(client).get(name).await?;
     let secret = certificate.data["spec"]["secretName"].as_str().context("no secretName")?;
-    let text = texts(client, secret).await?;
+    let text = secret_reader(client, secret).await?;
     Ok(Some(ByteString(text("ca.crt")?.into_bytes())))
 }
 
 /// Sets the bundle on every entry, and returns whether any entry changed.
-fn fill<'c>(clients: impl Iterator<Item = &'c mut WebhookClientConfig>, bundle: &ByteString) -> bool {
+fn set_ca_bundle<'c>(clients: impl Iterator<Item = &'c mut WebhookClientConfig>, bundle: &ByteString) -> bool {
     let mut changed = false;
     for client in clients.filter(|client| client.ca_bundle.as_ref() != Some(bundle)) {
         client.ca_bundle = Some(bundle.clone());

@@ -9,7 +9,8 @@ use webhook_certs::secret::SecretData;
 use crate::certificates::authorities::self_signed;
 use crate::certificates::hammer::Hammer;
 use crate::certificates::stage::{
-    PATIENCE, read, rolling_restart, serves, system_namespace, trusted_are, values, victim, write,
+    PATIENCE, read, rolling_restart, system_namespace, values, victim, wait_for_served_certificate,
+    wait_for_trusted_cas, write,
 };
 
 const SECRET: &str = "somebody-elses";
@@ -17,7 +18,7 @@ const SECRET: &str = "somebody-elses";
 const REFUSED: &str = "belay_certificate_files_refused_total";
 
 #[test]
-fn no_call_fails_while_a_secret_of_somebody_elses_is_damaged_and_replaced_with_its_authority() {
+fn no_call_fails_while_existing_secret_is_damaged_and_replaced() {
     test_alone("existing", async |ns: &Namespace| {
         let (first, second) = (self_signed()?, self_signed()?);
         let authority = |data: &SecretData| String::from_utf8(data["ca.crt"].clone());
@@ -29,9 +30,9 @@ fn no_call_fails_while_a_secret_of_somebody_elses_is_damaged_and_replaced_with_i
         let victim = victim(ns).await?;
         let hammer = Hammer::start(ns, &victim).await?;
         let seen = hammer.seen();
-        trusted_are(ns, seen, &[&old]).await?;
-        serves(ns, &belay, seen, &first["tls.crt"]).await?;
-        hammer.goes_on(ns, "the start").await?;
+        wait_for_trusted_cas(ns, seen, &[&old]).await?;
+        wait_for_served_certificate(ns, &belay, seen, &first["tls.crt"]).await?;
+        hammer.ensure_no_failures(ns, "the start").await?;
 
         // Simulate a partial update: the certificate is new, but the key is the old one.
         let mut halves = first.clone();
@@ -39,27 +40,27 @@ fn no_call_fails_while_a_secret_of_somebody_elses_is_damaged_and_replaced_with_i
         write(ns, SECRET, halves).await?;
         ns.eventually("both replicas reject the mismatched key", PATIENCE, async || {
             for pod in belay.webhook_pods().await? {
-                let refused = belay.counted(std::slice::from_ref(&pod), REFUSED, "").await?;
+                let refused = belay.metric_sum(std::slice::from_ref(&pod), REFUSED, "").await?;
                 ensure!(refused == 1 && pod.ready, "{} has refused {refused}, ready: {}", pod.name, pod.ready);
             }
             Ok(())
         })
         .await?;
-        hammer.goes_on(ns, "a damaged Secret").await?;
+        hammer.ensure_no_failures(ns, "a damaged Secret").await?;
 
         // Replace all values with no overlapping bundle. Replicas serve the old leaf until the new one is trusted.
         write(ns, SECRET, second.clone()).await?;
-        trusted_are(ns, seen, &[&new, &old]).await?;
-        hammer.goes_on(ns, "the new authority's trust").await?;
-        serves(ns, &belay, seen, &second["tls.crt"]).await?;
-        hammer.goes_on(ns, "the replicas' move to the new certificate").await?;
+        wait_for_trusted_cas(ns, seen, &[&new, &old]).await?;
+        hammer.ensure_no_failures(ns, "the new authority's trust").await?;
+        wait_for_served_certificate(ns, &belay, seen, &second["tls.crt"]).await?;
+        hammer.ensure_no_failures(ns, "the replicas' move to the new certificate").await?;
         rolling_restart(ns).await?;
-        serves(ns, &belay, seen, &second["tls.crt"]).await?;
-        hammer.goes_on(ns, "a rolling restart").await?;
+        wait_for_served_certificate(ns, &belay, seen, &second["tls.crt"]).await?;
+        hammer.ensure_no_failures(ns, "a rolling restart").await?;
         ensure!(read(ns, SECRET).await? == second, "the Secret was modified");
         let unneeded = ns.cluster().kubectl(["-n", "belay-system", "get", "secret", "belay-ca", "--ignore-not-found"]);
         ensure!(unneeded.ok().await?.is_empty(), "an unneeded CA was created");
-        eprintln!("total: {}", hammer.so_far());
+        eprintln!("total: {}", hammer.results());
         Ok(())
     });
 }

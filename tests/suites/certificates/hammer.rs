@@ -49,15 +49,15 @@ const BURST: Duration = Duration::from_millis(300);
 const HANDSHAKE: Duration = Duration::from_millis(50);
 
 /// The handshake timeout. It is long so that a loaded machine does not look like a certificate error.
-const WITHIN: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The number of failure messages to keep. Later failures are only counted.
-const KEPT: usize = 20;
+const MAX_FAILURE_MESSAGES: usize = 20;
 
 /// A running load generator. It stops when dropped.
 pub(crate) struct Hammer {
     tally: Arc<Mutex<Tally>>,
-    seen: Seen,
+    seen: ObservedCerts,
     _tasks: Vec<AbortOnDropHandle<()>>,
 }
 
@@ -87,10 +87,10 @@ impl fmt::Display for Tally {
 
 /// A shared view of the trusted CA bundles and the served certificates. Cheap to clone.
 #[derive(Clone, Default)]
-pub(crate) struct Seen(Arc<Mutex<Sight>>);
+pub(crate) struct ObservedCerts(Arc<Mutex<Observations>>);
 
 #[derive(Default)]
-struct Sight {
+struct Observations {
     /// The `caBundle` of each entry, by its name.
     bundles: BTreeMap<&'static str, BTreeMap<String, Vec<u8>>>,
     endpoints: Vec<Endpoint>,
@@ -98,7 +98,7 @@ struct Sight {
     leaves: BTreeMap<String, (Vec<CertificateDer<'static>>, usize)>,
 }
 
-impl Seen {
+impl ObservedCerts {
     /// Returns the `caBundle` of every webhook entry.
     pub(crate) fn bundles(&self) -> Vec<(String, Vec<u8>)> {
         self.0.lock().bundles.values().flatten().map(|(entry, bundle)| (entry.clone(), bundle.clone())).collect()
@@ -110,7 +110,7 @@ impl Seen {
     }
 
     /// Returns how many successive leaves a replica was observed to serve.
-    pub(crate) fn leaves_of(&self, pod: &str) -> usize {
+    pub(crate) fn leaf_count(&self, pod: &str) -> usize {
         self.0.lock().leaves.get(pod).map_or(0, |(_, count)| *count)
     }
 
@@ -131,8 +131,8 @@ impl Seen {
 impl Hammer {
     /// Starts dry-run evictions of `victim`, dry-run pod creations and handshakes. Belay must hold the eviction.
     pub(crate) async fn start(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<Self> {
-        let (tally, seen) = (Arc::new(Mutex::new(Tally::default())), Seen::default());
-        let mut tasks = follow(ns, &seen);
+        let (tally, seen) = (Arc::new(Mutex::new(Tally::default())), ObservedCerts::default());
+        let mut tasks = start_watches(ns, &seen);
         ns.eventually("the endpoints and CA bundles are observed", SOON, async || {
             ensure!(!seen.ready().is_empty() && seen.bundles().len() > 1, "not both yet");
             Ok(())
@@ -153,22 +153,22 @@ impl Hammer {
     }
 
     /// Returns the observed bundles and certificates.
-    pub(crate) fn seen(&self) -> &Seen {
+    pub(crate) fn seen(&self) -> &ObservedCerts {
         &self.seen
     }
 
     /// Returns the results so far.
-    pub(crate) fn so_far(&self) -> Tally {
+    pub(crate) fn results(&self) -> Tally {
         self.tally.lock().clone()
     }
 
     /// Waits for 100 more calls of each kind, and checks that no call has failed since the start.
-    pub(crate) async fn goes_on(&self, ns: &Namespace, after: &str) -> anyhow::Result<()> {
+    pub(crate) async fn ensure_no_failures(&self, ns: &Namespace, after: &str) -> anyhow::Result<()> {
         const MORE: u64 = 100;
-        let before = self.so_far();
+        let before = self.results();
         let tally = ns
             .eventually(&format!("calls succeed after {after}"), SOON, async || {
-                let now = self.so_far();
+                let now = self.results();
                 let more = [
                     now.evictions - before.evictions,
                     now.creations - before.creations,
@@ -224,7 +224,7 @@ impl Call {
         })
     }
 
-    async fn make(&self, client: &Client) -> anyhow::Result<()> {
+    async fn send(&self, client: &Client) -> anyhow::Result<()> {
         let request = Request::post(&self.path).header("content-type", "application/json");
         let response = client.send(request.body(Body::from(self.body.clone().into_bytes()))?).await?;
         let (head, body) = response.into_parts();
@@ -244,18 +244,18 @@ async fn call_in_bursts(client: Client, call: Arc<Call>, began: tokio::time::Ins
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     loop {
         ticks.tick().await;
-        let outcome = call.make(&client).await;
-        note(&tally, call.count, outcome.with_context(|| format!("POST {}", call.path)));
+        let outcome = call.send(&client).await;
+        record_outcome(&tally, call.count, outcome.with_context(|| format!("POST {}", call.path)));
     }
 }
 
-fn note(tally: &Mutex<Tally>, count: fn(&mut Tally) -> &mut u64, outcome: anyhow::Result<()>) {
+fn record_outcome(tally: &Mutex<Tally>, count: fn(&mut Tally) -> &mut u64, outcome: anyhow::Result<()>) {
     let mut tally = tally.lock();
     match outcome {
         Ok(()) => *count(&mut tally) += 1,
         Err(error) => {
             tally.failed += 1;
-            if tally.failures.len() < KEPT {
+            if tally.failures.len() < MAX_FAILURE_MESSAGES {
                 tally.failures.push(format!("{} {error:#}", belay_e2e::clock::now()));
             }
         }
@@ -263,7 +263,7 @@ fn note(tally: &Mutex<Tally>, count: fn(&mut Tally) -> &mut u64, outcome: anyhow
 }
 
 /// Connects to the ready replicas in turn, with the `caBundle` of each webhook entry in turn.
-async fn shake_hands(network: Arc<Network>, seen: Seen, tally: Arc<Mutex<Tally>>) {
+async fn shake_hands(network: Arc<Network>, seen: ObservedCerts, tally: Arc<Mutex<Tally>>) {
     let mut ticks = tokio::time::interval(HANDSHAKE);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for turn in 0.. {
@@ -274,13 +274,17 @@ async fn shake_hands(network: Arc<Network>, seen: Seen, tally: Arc<Mutex<Tally>>
             (ready.get(turn % ready.len().max(1)), bundles.get(turn / ready.len().max(1) % bundles.len().max(1)))
         else {
             let missing = anyhow::anyhow!("{} ready replicas, {} entries", ready.len(), bundles.len());
-            note(&tally, |tally| &mut tally.handshakes, Err(missing));
+            record_outcome(&tally, |tally| &mut tally.handshakes, Err(missing));
             continue;
         };
-        let outcome = tokio::time::timeout(WITHIN, connect(&network, endpoint, bundle)).await;
+        let outcome = tokio::time::timeout(HANDSHAKE_TIMEOUT, connect(&network, endpoint, bundle)).await;
         let outcome = outcome.context("no handshake in time").and_then(|outcome| outcome);
         let outcome = outcome.with_context(|| format!("a handshake of {} as {entry} trusts", endpoint.pod));
-        note(&tally, |tally| &mut tally.handshakes, outcome.map(|chain| seen.note_leaf(&endpoint.pod, &chain)));
+        record_outcome(
+            &tally,
+            |tally| &mut tally.handshakes,
+            outcome.map(|chain| seen.note_leaf(&endpoint.pod, &chain)),
+        );
     }
 }
 
@@ -299,7 +303,7 @@ async fn connect(
         .with_root_certificates(roots)
         .with_no_client_auth();
     config.resumption = Resumption::disabled();
-    let stream = TcpStream::connect(network.reach(endpoint.address, endpoint.port)).await?;
+    let stream = TcpStream::connect(network.resolve(endpoint.address, endpoint.port)).await?;
     let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
     let tls = connector.connect(ServerName::try_from(NAME)?, stream).await?;
     let served = tls.get_ref().1.peer_certificates().context("no certificate")?;
@@ -307,7 +311,7 @@ async fn connect(
 }
 
 /// Starts the watches that keep `seen` up to date.
-fn follow(ns: &Namespace, seen: &Seen) -> Vec<AbortOnDropHandle<()>> {
+fn start_watches(ns: &Namespace, seen: &ObservedCerts) -> Vec<AbortOnDropHandle<()>> {
     let client = ns.client();
     let runtime = ns.cluster().runtime();
     let spawn = |task: futures::future::BoxFuture<'static, ()>| AbortOnDropHandle::new(runtime.spawn(task));
@@ -316,37 +320,37 @@ fn follow(ns: &Namespace, seen: &Seen) -> Vec<AbortOnDropHandle<()>> {
     vec![
         spawn(Box::pin({
             let api: Api<ValidatingWebhookConfiguration> = Api::all(client.clone());
-            each(api, of_belay(), move |config| {
+            for_each_applied(api, of_belay(), move |config| {
                 let entries = config.webhooks.into_iter().flatten();
-                validating.trust("validating", entries.map(|one| (one.name, one.client_config)));
+                validating.set_bundles("validating", entries.map(|one| (one.name, one.client_config)));
             })
         })),
         spawn(Box::pin({
             let api: Api<MutatingWebhookConfiguration> = Api::all(client.clone());
-            each(api, of_belay(), move |config| {
+            for_each_applied(api, of_belay(), move |config| {
                 let entries = config.webhooks.into_iter().flatten();
-                mutating.trust("mutating", entries.map(|one| (one.name, one.client_config)));
+                mutating.set_bundles("mutating", entries.map(|one| (one.name, one.client_config)));
             })
         })),
         spawn(Box::pin({
             let api: Api<EndpointSlice> = Api::namespaced(client, SYSTEM);
             let of_webhook = watcher::Config::default().labels(&format!("{SERVICE_NAME}=belay-webhook"));
-            each(api, of_webhook, move |slice| {
-                slices.0.lock().endpoints = endpoints::of_slices(std::iter::once(&slice), "https");
+            for_each_applied(api, of_webhook, move |slice| {
+                slices.0.lock().endpoints = endpoints::from_slices(std::iter::once(&slice), "https");
             })
         })),
     ]
 }
 
-impl Seen {
-    fn trust(&self, kind: &'static str, entries: impl Iterator<Item = (String, WebhookClientConfig)>) {
+impl ObservedCerts {
+    fn set_bundles(&self, kind: &'static str, entries: impl Iterator<Item = (String, WebhookClientConfig)>) {
         let bundles = entries.map(|(name, client)| (name, client.ca_bundle.map(|bundle| bundle.0).unwrap_or_default()));
         self.0.lock().bundles.insert(kind, bundles.collect());
     }
 }
 
 /// Calls the callback for every version of the watched objects.
-async fn each<K>(api: Api<K>, config: watcher::Config, mut tell: impl FnMut(K))
+async fn for_each_applied<K>(api: Api<K>, config: watcher::Config, mut tell: impl FnMut(K))
 where
     K: kube::Resource + Clone + serde::de::DeserializeOwned + fmt::Debug + Send + 'static,
     K::DynamicType: Default,

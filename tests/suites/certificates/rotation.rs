@@ -10,7 +10,8 @@ use webhook_certs::leaf::LEAF_LIFETIME;
 use crate::certificates::authorities;
 use crate::certificates::hammer::Hammer;
 use crate::certificates::stage::{
-    PATIENCE, SYSTEM, ago, read, rolling_restart, served_by, set, system_namespace, trusted, values, victim, write,
+    PATIENCE, SYSTEM, ago, read, rolling_restart, set, system_namespace, values, victim, wait_for_bundle,
+    wait_for_leaves_signed_by, write,
 };
 use crate::support::SOON;
 
@@ -22,29 +23,29 @@ async fn authority(ns: &Namespace) -> anyhow::Result<CaSecret> {
 }
 
 #[test]
-fn no_call_fails_while_leaves_are_renewed_the_authority_is_rotated_and_replicas_are_restarted() {
+fn no_call_fails_during_renewal_ca_rotation_and_restarts() {
     test_alone("rotation", async |ns: &Namespace| {
-        let first = authorities::of_an_hour()?;
+        let first = authorities::one_hour_ca()?;
         system_namespace(ns).await?;
         write(ns, SECRET, first.to_data()).await?;
         let belay = ns.cluster().install_belay(values(&json!({}))).await?;
         let victim = victim(ns).await?;
         let hammer = Hammer::start(ns, &victim).await?;
         let seen = hammer.seen();
-        trusted(ns, seen, &first.bundle_pem()).await?;
-        hammer.goes_on(ns, "the start").await?;
+        wait_for_bundle(ns, seen, &first.bundle_pem()).await?;
+        hammer.ensure_no_failures(ns, "the start").await?;
 
         let replicas = belay.webhook_pods().await?;
         ns.eventually("both replicas have renewed their leaves twice", PATIENCE, async || {
-            let counts: Vec<_> = replicas.iter().map(|pod| seen.leaves_of(&pod.name)).collect();
+            let counts: Vec<_> = replicas.iter().map(|pod| seen.leaf_count(&pod.name)).collect();
             ensure!(replicas.len() == 2 && counts.iter().all(|count| *count > 2), "{counts:?} leaves were seen");
             Ok(())
         })
         .await?;
-        served_by(ns, &belay, seen, &first.bundle_pem()).await?;
-        hammer.goes_on(ns, "renewals of leaves").await?;
+        wait_for_leaves_signed_by(ns, &belay, seen, &first.bundle_pem()).await?;
+        hammer.ensure_no_failures(ns, "renewals of leaves").await?;
 
-        let restored = authorities::of_last_year()?;
+        let restored = authorities::year_old_ca()?;
         write(ns, SECRET, restored.to_data()).await?;
         let published = ns
             .eventually("the next CA is published", SOON, async || {
@@ -56,11 +57,11 @@ fn no_call_fails_while_leaves_are_renewed_the_authority_is_rotated_and_replicas_
         ensure!(published.active() == restored.active(), "the next CA signs before it is trusted everywhere");
         let served: Vec<_> = published.retiring().collect();
         ensure!(served == [first.active().certificate()], "replicas are served by an untrusted CA");
-        trusted(ns, seen, &published.bundle_pem()).await?;
-        hammer.goes_on(ns, "Publish").await?;
+        wait_for_bundle(ns, seen, &published.bundle_pem()).await?;
+        hammer.ensure_no_failures(ns, "Publish").await?;
 
         rolling_restart(ns).await?;
-        hammer.goes_on(ns, "a rolling restart between Publish and Activate").await?;
+        hammer.ensure_no_failures(ns, "a rolling restart between Publish and Activate").await?;
 
         ns.eventually("the next CA is activated", PATIENCE, async || {
             let secret = authority(ns).await?;
@@ -68,22 +69,22 @@ fn no_call_fails_while_leaves_are_renewed_the_authority_is_rotated_and_replicas_
             Ok(())
         })
         .await?;
-        hammer.goes_on(ns, "Activate").await?;
-        served_by(ns, &belay, seen, next.to_pem().as_bytes()).await?;
-        hammer.goes_on(ns, "the replicas' move to the new CA").await?;
+        hammer.ensure_no_failures(ns, "Activate").await?;
+        wait_for_leaves_signed_by(ns, &belay, seen, next.to_pem().as_bytes()).await?;
+        hammer.ensure_no_failures(ns, "the replicas' move to the new CA").await?;
 
         // The last leaf of an old CA is valid for another week. Backdate the Secret to skip that week.
         set(ns, SECRET, "observed-at", &ago(LEAF_LIFETIME + SignedDuration::from_mins(1))).await?;
-        trusted(ns, seen, next.to_pem().as_bytes()).await?;
+        wait_for_bundle(ns, seen, next.to_pem().as_bytes()).await?;
         let retired = authority(ns).await?;
         ensure!(retired.retiring().next().is_none(), "an old CA is still trusted");
-        hammer.goes_on(ns, "Retire").await?;
+        hammer.ensure_no_failures(ns, "Retire").await?;
 
         rolling_restart(ns).await?;
-        served_by(ns, &belay, seen, next.to_pem().as_bytes()).await?;
-        hammer.goes_on(ns, "a rolling restart").await?;
+        wait_for_leaves_signed_by(ns, &belay, seen, next.to_pem().as_bytes()).await?;
+        hammer.ensure_no_failures(ns, "a rolling restart").await?;
         let connections = ns.cluster().connections_to(SYSTEM, "belay-webhook");
-        eprintln!("total: {}, over {connections} connections of the API server", hammer.so_far());
+        eprintln!("total: {}, over {connections} connections of the API server", hammer.results());
         Ok(())
     });
 }

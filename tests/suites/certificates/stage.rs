@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use webhook_certs::secret::SecretData;
 use webhook_certs::verify::verify;
 
-use crate::certificates::hammer::Seen;
+use crate::certificates::hammer::ObservedCerts;
 use crate::support::{SOON, protected_web};
 
 /// Belay's namespace.
@@ -87,7 +87,7 @@ pub(crate) async fn set(ns: &Namespace, name: &str, key: &str, value: &str) -> a
 }
 
 /// Waits until every entry of both webhook configurations has exactly this `caBundle`.
-pub(crate) async fn trusted(ns: &Namespace, seen: &Seen, bundle: &[u8]) -> anyhow::Result<()> {
+pub(crate) async fn wait_for_bundle(ns: &Namespace, seen: &ObservedCerts, bundle: &[u8]) -> anyhow::Result<()> {
     ns.eventually("every webhook configuration holds the bundle", SOON, async || {
         let bundles = seen.bundles();
         ensure!(!bundles.is_empty(), "no entry was seen yet");
@@ -99,7 +99,12 @@ pub(crate) async fn trusted(ns: &Namespace, seen: &Seen, bundle: &[u8]) -> anyho
 }
 
 /// Waits until every replica serves a leaf that verifies against this bundle alone.
-pub(crate) async fn served_by(ns: &Namespace, belay: &Belay, seen: &Seen, bundle: &[u8]) -> anyhow::Result<()> {
+pub(crate) async fn wait_for_leaves_signed_by(
+    ns: &Namespace,
+    belay: &Belay,
+    seen: &ObservedCerts,
+    bundle: &[u8],
+) -> anyhow::Result<()> {
     ns.eventually("every replica serves a leaf signed by the CA", PATIENCE, async || {
         for pod in belay.webhook_pods().await? {
             let chain = seen.leaf_of(&pod.name).with_context(|| format!("{} was not asked yet", pod.name))?;
@@ -111,7 +116,12 @@ pub(crate) async fn served_by(ns: &Namespace, belay: &Belay, seen: &Seen, bundle
 }
 
 /// Waits until every replica serves this certificate (PEM).
-pub(crate) async fn serves(ns: &Namespace, belay: &Belay, seen: &Seen, certificate: &[u8]) -> anyhow::Result<()> {
+pub(crate) async fn wait_for_served_certificate(
+    ns: &Namespace,
+    belay: &Belay,
+    seen: &ObservedCerts,
+    certificate: &[u8],
+) -> anyhow::Result<()> {
     let certificate = CertificateDer::from_pem_slice(certificate)?;
     ns.eventually("every replica serves the new certificate", PATIENCE, async || {
         for pod in belay.webhook_pods().await? {
@@ -124,7 +134,11 @@ pub(crate) async fn serves(ns: &Namespace, belay: &Belay, seen: &Seen, certifica
 }
 
 /// Waits until every entry of both webhook configurations trusts exactly these CAs (PEM), in any order.
-pub(crate) async fn trusted_are(ns: &Namespace, seen: &Seen, authorities: &[&str]) -> anyhow::Result<()> {
+pub(crate) async fn wait_for_trusted_cas(
+    ns: &Namespace,
+    seen: &ObservedCerts,
+    authorities: &[&str],
+) -> anyhow::Result<()> {
     let expected = certificates(authorities.concat().as_bytes())?;
     ns.eventually("every webhook configuration trusts these CAs", PATIENCE, async || {
         let bundles = seen.bundles();

@@ -15,22 +15,22 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::busy_support::{COST, mark, written};
-use crate::cost::stage::{PATIENCE, nodes, rested_in, settling_in, with_values};
-use crate::cost::values::{cost, only_on, ours, ranked_in_order, resize, steady};
+use crate::busy_support::{COST, mark, written_pods};
+use crate::cost::stage::{PATIENCE, nodes, settling_in, wait_until_settled_for, with_values};
+use crate::cost::values::{belay_cost, cost, only_on, ranked_in_order, ready_pods, resize};
 use crate::cost::zones::over_zones;
 use crate::support::SOON;
 
 /// The `settlePeriod` in these tests. It covers the time that a loaded machine needs to bind a pod and make it
 /// Ready. A pod that takes longer is treated as down.
-const PATIENT: Duration = Duration::from_secs(8);
+const LONG_SETTLE: Duration = Duration::from_secs(8);
 
 /// The API server's metric for bindings that it allowed because the webhook did not respond.
 const FAILED_OPEN: &str = "apiserver_admission_webhook_fail_open_count{name=\"binding.cost.belay.dev\"";
 
 #[test]
-fn pods_created_while_the_webhook_is_up_need_no_patch_after_their_bind_be_they_spread_over_zones_or_not() {
-    patient("bind", async |ns: &Namespace, belay: &Belay| {
+fn new_pods_need_no_patch_after_binding() {
+    with_long_settle("bind", async |ns: &Namespace, belay: &Belay| {
         let order = ranked_nodes(ns, belay).await?;
         let web = need_no_patch(ns, belay, ns.web("web")).await?;
         ranked_in_order(ns, &web, &order.iter().collect::<Vec<_>>()).await?;
@@ -39,28 +39,28 @@ fn pods_created_while_the_webhook_is_up_need_no_patch_after_their_bind_be_they_s
 }
 
 #[test]
-fn a_value_of_the_users_own_template_is_there_after_the_bind_as_before_it() {
-    patient("template", async |ns: &Namespace, belay: &Belay| {
+fn binding_keeps_the_cost_from_the_pod_template() {
+    with_long_settle("template", async |ns: &Namespace, belay: &Belay| {
         ranked_nodes(ns, belay).await?;
-        let before = written(ns)?.len();
+        let before = written_pods(ns)?.len();
         let web = ns.web("web").replicas(3).grace(1).pod_annotation(COST, "42").create().await?;
         web.available(SOON).await?;
-        rested_in(ns, belay, PATIENT).await?;
-        for pod in steady(&web).await? {
+        wait_until_settled_for(ns, belay, LONG_SETTLE).await?;
+        for pod in ready_pods(&web).await? {
             ensure!(cost(&pod) == 42, "{} has cost {}", pod.name, cost(&pod));
             ensure!(crate::busy_support::record(&pod)?.is_empty(), "{} has a record", pod.name);
         }
-        let patched = written(ns)?.split_off(before);
+        let patched = written_pods(ns)?.split_off(before);
         ensure!(patched.is_empty(), "{patched:?}");
         Ok(())
     });
 }
 
 #[test]
-fn pods_that_waited_long_for_a_node_need_no_patch_after_their_bind_either() {
-    patient("bind-late", async |ns: &Namespace, belay: &Belay| {
+fn long_pending_pods_need_no_patch_after_binding() {
+    with_long_settle("bind-late", async |ns: &Namespace, belay: &Belay| {
         ranked_nodes(ns, belay).await?;
-        let binds = Binds::follow(ns, belay).await?;
+        let binds = Binds::start(ns, belay).await?;
         gated(ns.web("web")).create().await?;
         gated(over_zones(ns.web("spread"))).create().await?;
         let waiting = ns
@@ -72,7 +72,7 @@ fn pods_that_waited_long_for_a_node_need_no_patch_after_their_bind_either() {
             })
             .await?;
         // Wait until all pods have settled, so that the gated pods are no longer treated as new.
-        rested_in(ns, belay, PATIENT).await?;
+        wait_until_settled_for(ns, belay, LONG_SETTLE).await?;
         for pod in waiting {
             let patch = Patch::Json::<()>(serde_json::from_value(
                 json!([{ "op": "remove", "path": "/spec/schedulingGates" }]),
@@ -80,30 +80,30 @@ fn pods_that_waited_long_for_a_node_need_no_patch_after_their_bind_either() {
             ns.api::<Pod>().patch(&pod.name, &PatchParams::default(), &patch).await?;
         }
         for name in ["web", "spread"] {
-            bound(ns, &Workload::of(ns, name)).await?;
+            wait_until_bound(ns, &Workload::named(ns, name)).await?;
         }
-        binds.were_all(ns, belay, 12).await
+        binds.ensure_costs_set_at_binding(ns, belay, 12).await
     });
 }
 
 /// Runs a test with a long settle period and one webhook replica. A loaded API server alternates between replicas,
 /// and a replica does not know about concurrent bindings that another replica handles.
-fn patient(name: &str, body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>) {
-    let mut values = settling_in(PATIENT);
+fn with_long_settle(name: &str, body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>) {
+    let mut values = settling_in(LONG_SETTLE);
     merge(&mut values, &json!({ "webhook": { "replicas": 1 } }));
     with_values(name, values, body);
 }
 
 /// Scales a workload up by many pods and by one pod, and checks that Belay patches no pod after binding.
 async fn need_no_patch(ns: &Namespace, belay: &Belay, web: Web<'_>) -> anyhow::Result<Workload> {
-    let binds = Binds::follow(ns, belay).await?;
+    let binds = Binds::start(ns, belay).await?;
     let workload = web.replicas(9).grace(1).create().await?;
-    bound(ns, &workload).await?;
+    wait_until_bound(ns, &workload).await?;
     for replicas in [10, 18] {
         resize(ns, &workload, replicas).await?;
-        bound(ns, &workload).await?;
+        wait_until_bound(ns, &workload).await?;
     }
-    binds.were_all(ns, belay, 18).await?;
+    binds.ensure_costs_set_at_binding(ns, belay, 18).await?;
     Ok(workload)
 }
 
@@ -124,13 +124,13 @@ async fn ranked_nodes(ns: &Namespace, belay: &Belay) -> anyhow::Result<Vec<Strin
         let base = only_on(ns.web(&name).replicas(4 + 12 * index as i32).grace(1), node).create().await?;
         base.available(SOON).await?;
     }
-    rested_in(ns, belay, PATIENT).await?;
-    let bases = ["base-1", "base-2", "base-3"].map(|name| Workload::of(ns, name));
+    wait_until_settled_for(ns, belay, LONG_SETTLE).await?;
+    let bases = ["base-1", "base-2", "base-3"].map(|name| Workload::named(ns, name));
     ns.eventually("the nodes are ranked by their numbers of pods", PATIENCE, async || {
         let mut ranks = Vec::new();
         for base in &bases {
-            let pods = steady(base).await?;
-            ranks.push(ours(pods.first().context("no pod")?)?);
+            let pods = ready_pods(base).await?;
+            ranks.push(belay_cost(pods.first().context("no pod")?)?);
         }
         ensure!(ranks.is_sorted_by(|one, next| one < next), "{ranks:?}");
         Ok(())
@@ -140,9 +140,9 @@ async fn ranked_nodes(ns: &Namespace, belay: &Belay) -> anyhow::Result<Vec<Strin
 }
 
 /// Waits until all pods of a workload are bound and Ready.
-async fn bound(ns: &Namespace, workload: &Workload) -> anyhow::Result<()> {
+async fn wait_until_bound(ns: &Namespace, workload: &Workload) -> anyhow::Result<()> {
     ns.eventually(&format!("all pods of {} are bound", workload.name()), SOON, async || {
-        steady(workload).await.map(drop)
+        ready_pods(workload).await.map(drop)
     })
     .await
 }
@@ -159,7 +159,7 @@ struct Binds {
 
 impl Binds {
     /// Starts recording.
-    async fn follow(ns: &Namespace, belay: &Belay) -> anyhow::Result<Self> {
+    async fn start(ns: &Namespace, belay: &Belay) -> anyhow::Result<Self> {
         let values: Arc<Mutex<BTreeMap<String, Vec<Option<String>>>>> = Arc::default();
         let (noted, pods) = (values.clone(), ns.api::<Pod>());
         let task = ns.cluster().runtime().spawn(async move {
@@ -180,7 +180,7 @@ impl Binds {
         });
         Ok(Self {
             values,
-            written: written(ns)?.len(),
+            written: written_pods(ns)?.len(),
             unasked: failed_open(ns).await?,
             stamped: stamped(belay).await?,
             _task: AbortOnDropHandle::new(task),
@@ -188,9 +188,9 @@ impl Binds {
     }
 
     /// Checks that `count` pods were bound, and that each got its final deletion cost at binding.
-    async fn were_all(&self, ns: &Namespace, belay: &Belay, count: u64) -> anyhow::Result<()> {
-        rested_in(ns, belay, PATIENT).await?;
-        let patched = written(ns)?.split_off(self.written);
+    async fn ensure_costs_set_at_binding(&self, ns: &Namespace, belay: &Belay, count: u64) -> anyhow::Result<()> {
+        wait_until_settled_for(ns, belay, LONG_SETTLE).await?;
+        let patched = written_pods(ns)?.split_off(self.written);
         let values = self.values.lock().clone();
         let changed: Vec<_> = patched.iter().map(|pod| (pod, values.get(pod))).collect();
         let unasked = failed_open(ns).await? - self.unasked;
@@ -218,5 +218,5 @@ async fn failed_open(ns: &Namespace) -> anyhow::Result<u64> {
 
 /// Returns how many pods got a deletion cost from the webhook at binding.
 async fn stamped(belay: &Belay) -> anyhow::Result<u64> {
-    belay.counted(&belay.webhook_pods().await?, "belay_deletion_cost_stamps_total", "").await
+    belay.metric_sum(&belay.webhook_pods().await?, "belay_deletion_cost_stamps_total", "").await
 }

@@ -7,16 +7,16 @@ use kube::Api;
 use kube::api::ListParams;
 use serde_json::Value;
 
-use crate::cost::stage::{PATIENCE, POOL, cost, nodes, rested};
-use crate::cost::values::{order, ours, sheet, shrink, steady};
+use crate::cost::stage::{PATIENCE, POOL, cost_test, nodes, wait_until_settled};
+use crate::cost::values::{belay_cost, describe_costs, order, ready_pods, shrink};
 use crate::cost::zones::over_zones;
 use crate::support::SOON;
 
 #[test]
-fn whatever_a_scale_down_takes_is_what_an_explanation_said_would_go_next() {
-    cost("explained", async |ns: &Namespace, belay: &Belay| {
+fn scale_down_deletes_the_pods_that_explain_predicts() {
+    cost_test("explained", async |ns: &Namespace, belay: &Belay| {
         let own = nodes(ns, 3, 6).await?;
-        alone(ns, &own).await?;
+        wait_for_exclusive_pool(ns, &own).await?;
         let web = ns.web("web").replicas(9).grace(1).create().await?;
         let spread = over_zones(ns.web("spread").replicas(9).grace(1)).create().await?;
         for workload in [&web, &spread] {
@@ -24,22 +24,22 @@ fn whatever_a_scale_down_takes_is_what_an_explanation_said_would_go_next() {
         }
         let order = order(ns, belay, &web).await?;
         for (workload, replicas) in [(&web, 6), (&spread, 8), (&spread, 5), (&web, 4), (&spread, 4), (&web, 1)] {
-            rested(ns, belay).await?;
+            wait_until_settled(ns, belay).await?;
             let node = order.last().context("no nodes")?;
-            let foretold = Foretold::of(&explained(belay, node).await?, workload).await?;
-            let before = sheet(&steady(workload).await?);
+            let foretold = PredictedOrder::from_report(&explained(belay, node).await?, workload).await?;
+            let before = describe_costs(&ready_pods(workload).await?);
             let gone = shrink(ns, workload, replicas).await?;
-            foretold.came_true(&gone).with_context(|| format!("{replicas} are left of {before:#?}"))?;
+            foretold.ensure_matches(&gone).with_context(|| format!("{replicas} are left of {before:#?}"))?;
         }
         Ok(())
     });
 }
 
 #[test]
-fn a_node_is_explained_by_its_group_its_rank_and_its_neighbours_or_by_what_keeps_it() {
-    cost("neighbours", async |ns: &Namespace, belay: &Belay| {
+fn explain_node_shows_group_rank_neighbors_and_blockers() {
+    cost_test("neighbours", async |ns: &Namespace, belay: &Belay| {
         let own = nodes(ns, 3, 3).await?;
-        alone(ns, &own).await?;
+        wait_for_exclusive_pool(ns, &own).await?;
         let web = ns.web("web").replicas(9).grace(1).create().await?;
         web.available(SOON).await?;
         let order = order(ns, belay, &web).await?;
@@ -49,7 +49,8 @@ fn a_node_is_explained_by_its_group_its_rank_and_its_neighbours_or_by_what_keeps
         ensure!(report["group"] == "Normal" && report["enabled"] == true && report["pods"] == 3, "{report:#}");
         ensure!(rank["place"] == 2 && rank["of"] == 3, "{report:#}");
         ensure!(rank["before"]["name"] == **first && rank["after"]["name"] == **third, "{report:#}");
-        let value = steady(&web).await?.iter().find(|pod| pod.node == *second).map(ours).context("no pod")??;
+        let value =
+            ready_pods(&web).await?.iter().find(|pod| pod.node == *second).map(belay_cost).context("no pod")??;
         ensure!(rank["rank"].as_i64() == value.map(i64::from), "{value:?} is not in {report:#}");
 
         ns.kubectl(["annotate", "node", second, "karpenter.sh/do-not-disrupt=true"]).ok().await?;
@@ -74,7 +75,7 @@ fn a_node_is_explained_by_its_group_its_rank_and_its_neighbours_or_by_what_keeps
 }
 
 /// Waits until the nodes of earlier tests are gone.
-async fn alone(ns: &Namespace, own: &[String]) -> anyhow::Result<()> {
+async fn wait_for_exclusive_pool(ns: &Namespace, own: &[String]) -> anyhow::Result<()> {
     ns.eventually("no other test has nodes", PATIENCE, async || {
         let nodes: Api<Node> = Api::all(ns.client());
         let of_pool = ListParams::default().labels(&format!("{}={}", POOL.0, POOL.1));
@@ -94,10 +95,10 @@ async fn explained(belay: &Belay, node: &str) -> anyhow::Result<Value> {
 
 /// The predicted deletion order of a workload's pods, in batches. Kubernetes does not define the order within a
 /// batch. The last batch may be truncated.
-struct Foretold(Vec<Vec<String>>);
+struct PredictedOrder(Vec<Vec<String>>);
 
-impl Foretold {
-    async fn of(report: &Value, workload: &Workload) -> anyhow::Result<Self> {
+impl PredictedOrder {
+    async fn from_report(report: &Value, workload: &Workload) -> anyhow::Result<Self> {
         let set = workload.replica_sets().await?.into_iter().next().and_then(|set| set.metadata.name);
         let set = set.context("no ReplicaSet")?;
         let workloads = report["workloads"].as_array().context("no workloads")?;
@@ -118,7 +119,7 @@ impl Foretold {
     }
 
     /// Checks that each batch was deleted completely before the next one started.
-    fn came_true(&self, gone: &[PodInfo]) -> anyhow::Result<()> {
+    fn ensure_matches(&self, gone: &[PodInfo]) -> anyhow::Result<()> {
         let mut gone: Vec<&str> = gone.iter().map(|pod| &*pod.name).collect();
         for batch in &self.0 {
             let count = gone.len();

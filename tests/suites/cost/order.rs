@@ -4,35 +4,37 @@ use anyhow::{bail, ensure};
 use belay_e2e::world::{Belay, Namespace};
 use serde_json::{Value, json};
 
-use crate::busy_support::{SAFE, patch_metadata, written};
-use crate::cost::stage::{cost, nodes};
-use crate::cost::values::{by_node, only_on, order, ours, placement, ranked_in_order, resize, shrink, steady};
+use crate::busy_support::{SAFE, patch_metadata, written_pods};
+use crate::cost::stage::{cost_test, nodes};
+use crate::cost::values::{
+    belay_cost, by_node, only_on, order, placement, ranked_in_order, ready_pods, resize, shrink,
+};
 use crate::support::SOON;
 
 #[test]
-fn a_workload_that_shrinks_and_grows_empties_one_node_after_the_other_and_nothing_is_written_for_it() {
-    cost("order", async |ns: &Namespace, belay: &Belay| {
+fn scaling_empties_nodes_in_order_without_writes() {
+    cost_test("order", async |ns: &Namespace, belay: &Belay| {
         // Each node fits three pods, so the scheduler has no choice.
         nodes(ns, 3, 3).await?;
         let web = ns.web("web").replicas(9).grace(1).create().await?;
         web.available(SOON).await?;
         let nodes = order(ns, belay, &web).await?;
-        let before = written(ns)?.len();
+        let before = written_pods(ns)?.len();
         shrink(ns, &web, 6).await?;
         ensure!(placement(&web, &nodes).await? == [0, 3, 3], "9 to 6: {:?}", placement(&web, &nodes).await?);
         resize(ns, &web, 7).await?;
         ranked_in_order(ns, &web, &nodes.iter().collect::<Vec<_>>()).await?;
         shrink(ns, &web, 5).await?;
         ensure!(placement(&web, &nodes).await? == [0, 2, 3], "7 to 5: {:?}", placement(&web, &nodes).await?);
-        let written = written(ns)?.split_off(before);
+        let written = written_pods(ns)?.split_off(before);
         ensure!(written.is_empty(), "these were written although the order stayed: {written:?}");
         Ok(())
     });
 }
 
 #[test]
-fn a_cordoned_node_empties_before_others_and_a_fuller_one_after_them() {
-    cost("cordoned", async |ns: &Namespace, belay: &Belay| {
+fn cordoned_node_empties_first_and_fullest_node_last() {
+    cost_test("cordoned", async |ns: &Namespace, belay: &Belay| {
         // The first node by name is the fullest. Every node fits three pods, and this one also has seven pinned pods.
         let full = nodes(ns, 1, 10).await?.swap_remove(0);
         nodes(ns, 2, 3).await?;
@@ -53,15 +55,20 @@ fn a_cordoned_node_empties_before_others_and_a_fuller_one_after_them() {
 }
 
 #[test]
-fn a_budget_that_blocks_a_drain_does_not_put_the_pods_of_that_node_last() {
-    cost("blocked", async |ns: &Namespace, _: &Belay| {
+fn blocking_pdb_does_not_rank_a_cordoned_node_last() {
+    cost_test("blocked", async |ns: &Namespace, _: &Belay| {
         let nodes = nodes(ns, 2, 2).await?;
         let web = ns.web("web").replicas(4).grace(1).create().await?;
         web.available(SOON).await?;
         ns.kubectl(["create", "poddisruptionbudget", "web", "--selector=app=web", "--max-unavailable=0"]).ok().await?;
         let ranked = async |node: &str| {
-            for pod in steady(&web).await? {
-                ensure!(ours(&pod)?.is_some() == (pod.node == node), "{} has cost {:?}", pod.name, ours(&pod));
+            for pod in ready_pods(&web).await? {
+                ensure!(
+                    belay_cost(&pod)?.is_some() == (pod.node == node),
+                    "{} has cost {:?}",
+                    pod.name,
+                    belay_cost(&pod)
+                );
             }
             Ok(())
         };
@@ -75,8 +82,8 @@ fn a_budget_that_blocks_a_drain_does_not_put_the_pods_of_that_node_last() {
 }
 
 #[test]
-fn a_replication_controller_empties_a_node_as_a_replica_set_does() {
-    cost("controller", async |ns: &Namespace, _: &Belay| {
+fn replication_controller_empties_nodes_like_a_replica_set() {
+    cost_test("controller", async |ns: &Namespace, _: &Belay| {
         let nodes = nodes(ns, 2, 2).await?;
         let mut template = json!(ns.web("web").replicas(0).grace(1).create().await?.deployment().await?.spec.template);
         template["metadata"]["labels"] = json!({ "app": "old" });
@@ -106,8 +113,8 @@ fn a_replication_controller_empties_a_node_as_a_replica_set_does() {
 }
 
 #[test]
-fn values_and_both_explanations_agree_on_whether_a_bare_pod_must_stay() {
-    cost("bare", async |ns: &Namespace, belay: &Belay| {
+fn costs_and_explain_agree_on_whether_a_bare_pod_blocks_removal() {
+    cost_test("bare", async |ns: &Namespace, belay: &Belay| {
         let node = nodes(ns, 1, 3).await?.swap_remove(0);
         let web = ns.web("web").replicas(2).grace(1).create().await?;
         ns.pod(json!({ "metadata": { "name": "bare" } })).await?;
@@ -124,7 +131,7 @@ fn values_and_both_explanations_agree_on_whether_a_bare_pod_must_stay() {
                 [pod["mustStay"].is_string(), pod["removers"][0]["verdict"] == "Stays", node["group"] == "Protected"];
             ensure!(said == [stays; 3], "{hint:?}: {said:?}");
             ns.eventually("the values say the same", SOON, async || {
-                ensure!(by_node(&steady(&web).await?).is_err() == stays, "{hint:?}");
+                ensure!(by_node(&ready_pods(&web).await?).is_err() == stays, "{hint:?}");
                 Ok(())
             })
             .await?;

@@ -3,37 +3,37 @@
 use anyhow::{Context as _, ensure};
 use belay_e2e::world::{Belay, Namespace};
 
-use crate::busy_support::written;
-use crate::cost::stage::{PATIENCE, after_passes, all_writes, at_work, cost, nodes, passes};
-use crate::cost::values::{order, resize, steady};
+use crate::busy_support::written_pods;
+use crate::cost::stage::{PATIENCE, after_passes, all_writes, cost_test, nodes, passes, wait_until_running};
+use crate::cost::values::{order, ready_pods, resize};
 use crate::support::SOON;
 
 #[test]
-fn pods_that_are_bound_while_no_webhook_runs_get_their_value_by_one_patch_each() {
-    cost("no-webhook", async |ns: &Namespace, belay: &Belay| {
+fn pods_bound_without_a_webhook_get_one_patch_each() {
+    cost_test("no-webhook", async |ns: &Namespace, belay: &Belay| {
         nodes(ns, 2, 3).await?;
         belay.scale(ns, "webhook", 0, PATIENCE).await?;
         let web = ns.web("web").replicas(6).grace(1).create().await?;
         web.available(SOON).await?;
         let nodes = order(ns, belay, &web).await?;
-        let mut patched = written(ns)?;
+        let mut patched = written_pods(ns)?;
         patched.sort();
-        let pods: Vec<_> = steady(&web).await?.into_iter().map(|pod| pod.name).collect();
+        let pods: Vec<_> = ready_pods(&web).await?.into_iter().map(|pod| pod.name).collect();
         ensure!(patched == pods, "these were written: {patched:?}, and not each of these once: {pods:?}");
         belay.scale(ns, "webhook", 2, PATIENCE).await?;
-        at_work(ns, belay).await?;
+        wait_until_running(ns, belay).await?;
         // New pods need no patch again. Scaling down first frees capacity for one.
         resize(ns, &web, 5).await?;
         resize(ns, &web, 6).await?;
         ensure!(order(ns, belay, &web).await? == nodes, "the order differs from {nodes:?}");
-        ensure!(written(ns)?.len() == 6, "{:?}", written(ns)?);
+        ensure!(written_pods(ns)?.len() == 6, "{:?}", written_pods(ns)?);
         Ok(())
     });
 }
 
 #[test]
-fn controllers_that_are_killed_and_start_again_write_nothing() {
-    cost("killed", async |ns: &Namespace, belay: &Belay| {
+fn restarted_controllers_write_nothing() {
+    cost_test("killed", async |ns: &Namespace, belay: &Belay| {
         nodes(ns, 3, 3).await?;
         let web = ns.web("web").replicas(9).grace(1).create().await?;
         web.available(SOON).await?;

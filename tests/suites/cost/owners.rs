@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context as _, bail, ensure};
 use belay_e2e::world::{Belay, Namespace, PodInfo, Workload};
 
-use crate::busy_support::{COST, RECORD, mark, record, written};
-use crate::cost::stage::{PATIENCE, after_passes, at_work, counted, nodes, off, on, with_values};
-use crate::cost::values::{by_node, ours, resize, steady, told};
+use crate::busy_support::{COST, RECORD, mark, record, written_pods};
+use crate::cost::stage::{PATIENCE, after_passes, counted, nodes, off, on, wait_until_running, with_values};
+use crate::cost::values::{belay_cost, by_node, events_by_reason, ready_pods, resize};
 use crate::cost::zones::over_zones;
 use crate::support::SOON;
 
@@ -21,34 +21,34 @@ const GIVEN: &str = "100";
 type Metadata = BTreeMap<String, String>;
 
 #[test]
-fn values_of_users_survive_ranking_switching_off_and_uninstalling_and_nothing_of_belays_does() {
+fn only_user_costs_survive_disabling_and_uninstalling() {
     with_values("owners", off(), async |ns: &Namespace, belay: &Belay| {
-        let mut scene = Scene::set(ns).await?;
+        let mut scene = Scene::create(ns).await?;
         belay.upgrade(on()).await?;
-        at_work(ns, belay).await?;
-        scene.valued(ns).await?;
+        wait_until_running(ns, belay).await?;
+        scene.wait_for_costs(ns).await?;
         scene.users_change_values(ns, belay).await?;
         scene.ranks_change(ns).await?;
 
-        let left = scene.left(ns).await?;
+        let left = scene.expected_after_cleanup(ns).await?;
         belay.upgrade(off()).await?;
-        is_left_with(ns, &left).await?;
-        let quiet = written(ns)?.len();
+        ensure_metadata(ns, &left).await?;
+        let quiet = written_pods(ns)?.len();
         let grown = resize(ns, &scene.plain, 7).await?;
-        for pod in steady(&scene.plain).await?.iter().filter(|pod| grown.contains(&pod.uid)) {
+        for pod in ready_pods(&scene.plain).await?.iter().filter(|pod| grown.contains(&pod.uid)) {
             ensure!(record(pod)?.is_empty(), "{} has a record while Belay is off", pod.name);
         }
-        ensure!(written(ns)?.len() == quiet, "written while it is off: {:?}", written(ns)?.split_off(quiet));
+        ensure!(written_pods(ns)?.len() == quiet, "written while it is off: {:?}", written_pods(ns)?.split_off(quiet));
 
         belay.upgrade(on()).await?;
-        at_work(ns, belay).await?;
-        scene.valued(ns).await?;
+        wait_until_running(ns, belay).await?;
+        scene.wait_for_costs(ns).await?;
         // Cleanup erased the record, so Belay manages the removed value again. Changed values still belong to the user.
         scene.conflicts(ns).await?;
         after_passes(ns, belay, 2).await?;
-        let left = scene.left(ns).await?;
+        let left = scene.expected_after_cleanup(ns).await?;
         belay.uninstall().await?;
-        is_left_with(ns, &left).await?;
+        ensure_metadata(ns, &left).await?;
         Ok(())
     });
 }
@@ -69,7 +69,7 @@ struct Scene {
 }
 
 impl Scene {
-    async fn set(ns: &Namespace) -> anyhow::Result<Self> {
+    async fn create(ns: &Namespace) -> anyhow::Result<Self> {
         let nodes = nodes(ns, 3, 20).await?;
         let plain = ns.web("plain").replicas(6).grace(1).create().await?;
         let spread = over_zones(ns.web("spread").replicas(3).grace(1)).create().await?;
@@ -81,11 +81,11 @@ impl Scene {
             workload.available(SOON).await?;
         }
         let mut theirs = BTreeMap::new();
-        for pod in steady(&given).await? {
+        for pod in ready_pods(&given).await? {
             theirs.insert(pod.name, GIVEN.to_owned());
         }
         for (workload, value) in [(&plain, "7"), (&steered, "-5")] {
-            let pod = steady(workload).await?.swap_remove(0).name;
+            let pod = ready_pods(workload).await?.swap_remove(0).name;
             annotate(ns, &pod, Some(value)).await?;
             theirs.insert(pod, value.to_owned());
         }
@@ -93,15 +93,15 @@ impl Scene {
     }
 
     /// Waits until exactly the pods that Belay may manage have a cost from Belay.
-    async fn valued(&self, ns: &Namespace) -> anyhow::Result<()> {
+    async fn wait_for_costs(&self, ns: &Namespace) -> anyhow::Result<()> {
         ns.eventually("all pods have the expected cost", PATIENCE, async || {
             for pod in ns.pods("").await? {
                 if self.theirs.contains_key(&pod.name) {
-                    self.stands(&pod)?;
+                    self.ensure_user_cost(&pod)?;
                 } else if pod.name.starts_with("steered-") {
-                    ensure!(ours(&pod)?.is_none(), "{} has a cost from Belay", pod.name);
+                    ensure!(belay_cost(&pod)?.is_none(), "{} has a cost from Belay", pod.name);
                 } else {
-                    ensure!(ours(&pod)?.is_some(), "{} has no cost", pod.name);
+                    ensure!(belay_cost(&pod)?.is_some(), "{} has no cost", pod.name);
                 }
             }
             Ok(())
@@ -110,7 +110,7 @@ impl Scene {
     }
 
     /// Checks that a user's cost is unchanged and is not recorded as Belay's.
-    fn stands(&self, pod: &PodInfo) -> anyhow::Result<()> {
+    fn ensure_user_cost(&self, pod: &PodInfo) -> anyhow::Result<()> {
         let Some(expected) = self.theirs.get(&pod.name) else { return Ok(()) };
         let (value, record) = (mark(pod, COST), record(pod)?);
         ensure!(value.as_ref() == Some(expected), "{} has cost {value:?}, not {expected}", pod.name);
@@ -118,17 +118,17 @@ impl Scene {
         Ok(())
     }
 
-    async fn all_stand(&self, ns: &Namespace) -> anyhow::Result<()> {
-        ns.pods("").await?.iter().try_for_each(|pod| self.stands(pod))
+    async fn ensure_user_costs(&self, ns: &Namespace) -> anyhow::Result<()> {
+        ns.pods("").await?.iter().try_for_each(|pod| self.ensure_user_cost(pod))
     }
 
     /// Changes Belay's cost on one pod of each kind, and repeatedly removes it from another pod.
     async fn users_change_values(&mut self, ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
         // Use different nodes. Belay attributes changes to several workloads on one node to another controller.
-        let stripped = steady(&self.stripped).await?.swap_remove(0);
+        let stripped = ready_pods(&self.stripped).await?.swap_remove(0);
         let mut edited = BTreeSet::from([stripped.node]);
         for (workload, value) in [(&self.spread, "50"), (&self.plain, "9")] {
-            let pods = steady(workload).await?.into_iter();
+            let pods = ready_pods(workload).await?.into_iter();
             let mut open = pods.filter(|pod| !self.theirs.contains_key(&pod.name) && !edited.contains(&pod.node));
             let pod = open.next().context("no pod is left")?;
             edited.insert(pod.node);
@@ -136,13 +136,13 @@ impl Scene {
             self.theirs.insert(pod.name.clone(), value.to_owned());
             self.conflicts.push(pod.name);
         }
-        self.valued(ns).await?;
+        self.wait_for_costs(ns).await?;
 
         let pod = stripped.name;
         for time in 1..=2 {
             annotate(ns, &pod, None).await?;
             ns.eventually("a removed cost is restored", SOON, async || {
-                ensure!(ours(&ns.pod_info(&pod).await?)?.is_some(), "not yet, the {time}. time");
+                ensure!(belay_cost(&ns.pod_info(&pod).await?)?.is_some(), "not yet, the {time}. time");
                 Ok(())
             })
             .await?;
@@ -165,7 +165,7 @@ impl Scene {
     async fn conflicts(&self, ns: &Namespace) -> anyhow::Result<()> {
         ns.eventually("each conflict is reported once", SOON, async || {
             for pod in ns.pods("").await? {
-                let events = told(ns, CONFLICT, &pod.name).await?;
+                let events = events_by_reason(ns, CONFLICT, &pod.name).await?;
                 let expected = usize::from(self.conflicts.contains(&pod.name));
                 ensure!(events.len() == expected, "{} has the Events {events:#?}", pod.name);
                 let repeated = events.iter().any(|event| !event["series"].is_null());
@@ -187,18 +187,18 @@ impl Scene {
             Ok(())
         })
         .await?;
-        self.all_stand(ns).await?;
+        self.ensure_user_costs(ns).await?;
         ns.uncordon(last).await?;
         let key = "karpenter.sh/do-not-disrupt";
         ns.kubectl(["annotate", "node", last, &format!("{key}=true")]).ok().await?;
         ns.eventually("a protected node has no rank", SOON, async || {
-            for pod in steady(&self.plain).await?.iter().filter(|pod| pod.node == *last) {
-                ensure!(self.theirs.contains_key(&pod.name) || ours(pod)?.is_none(), "{} has one", pod.name);
+            for pod in ready_pods(&self.plain).await?.iter().filter(|pod| pod.node == *last) {
+                ensure!(self.theirs.contains_key(&pod.name) || belay_cost(pod)?.is_none(), "{} has one", pod.name);
             }
             Ok(())
         })
         .await?;
-        self.all_stand(ns).await?;
+        self.ensure_user_costs(ns).await?;
         ns.kubectl(["annotate", "node", last, &format!("{key}-")]).ok().await?;
         ns.eventually("it has a rank again", SOON, async || {
             let values = self.ranks().await?;
@@ -206,18 +206,18 @@ impl Scene {
             Ok(())
         })
         .await?;
-        self.all_stand(ns).await
+        self.ensure_user_costs(ns).await
     }
 
     /// Returns the node ranks, read from the pods of `plain` that Belay manages.
     async fn ranks(&self) -> anyhow::Result<BTreeMap<String, i32>> {
-        let mut pods = steady(&self.plain).await?;
+        let mut pods = ready_pods(&self.plain).await?;
         pods.retain(|pod| !self.theirs.contains_key(&pod.name));
         by_node(&pods)
     }
 
     /// Returns each pod's metadata without the values that Belay recorded as its own.
-    async fn left(&self, ns: &Namespace) -> anyhow::Result<BTreeMap<String, Metadata>> {
+    async fn expected_after_cleanup(&self, ns: &Namespace) -> anyhow::Result<BTreeMap<String, Metadata>> {
         let mut left = BTreeMap::new();
         let mut removed = 0;
         for pod in ns.pods("").await? {
@@ -230,12 +230,12 @@ impl Scene {
             left.insert(pod.name, all);
         }
         ensure!(removed >= 6, "only {removed} costs were set by Belay, too few to test");
-        self.all_stand(ns).await?;
+        self.ensure_user_costs(ns).await?;
         Ok(left)
     }
 }
 
-async fn is_left_with(ns: &Namespace, expected: &BTreeMap<String, Metadata>) -> anyhow::Result<()> {
+async fn ensure_metadata(ns: &Namespace, expected: &BTreeMap<String, Metadata>) -> anyhow::Result<()> {
     for pod in ns.pods("").await? {
         let all = metadata(&pod);
         let Some(expected) = expected.get(&pod.name) else { bail!("{} is new", pod.name) };

@@ -6,12 +6,14 @@ use anyhow::{Context as _, ensure};
 use belay_e2e::node_agent::IDLE_IMAGE;
 use belay_e2e::world::{Belay, Namespace, PodInfo, Web, Workload};
 
-use crate::busy_support::written;
-use crate::cost::stage::{PATIENCE, after_passes, all_writes, at_work, counted, nodes, off, on, on_own_cluster};
-use crate::cost::values::ours;
+use crate::busy_support::written_pods;
+use crate::cost::stage::{
+    PATIENCE, after_passes, all_writes, counted, nodes, off, on, on_own_cluster, wait_until_running,
+};
+use crate::cost::values::belay_cost;
 
 const NODES: usize = 100;
-const PODS_A_NODE: usize = 30;
+const PODS_PER_NODE: usize = 30;
 const WORKLOADS: usize = 10;
 
 /// The default number of ranked nodes.
@@ -21,33 +23,33 @@ const RANKED: usize = 50;
 const DO_NOT_DISRUPT: &str = "karpenter.sh/do-not-disrupt";
 
 #[test]
-fn a_hundred_nodes_at_rest_cost_no_write_and_a_node_that_changes_costs_those_of_its_own_pods() {
+fn hundred_nodes_cause_writes_only_on_changed_nodes() {
     on_own_cluster("hundred", off(), async |ns: &Namespace, belay: &Belay| {
         // The capacity equals the pod count, so every node is full.
-        nodes(ns, NODES, PODS_A_NODE as u32).await?;
-        let replicas = NODES * PODS_A_NODE / WORKLOADS;
+        nodes(ns, NODES, PODS_PER_NODE as u32).await?;
+        let replicas = NODES * PODS_PER_NODE / WORKLOADS;
         for number in 1..=WORKLOADS {
             idle(ns.web(&format!("web-{number}")).replicas(replicas as i32)).create().await?;
         }
-        let all = |number: usize| Workload::of(ns, &format!("web-{number}"));
+        let all = |number: usize| Workload::named(ns, &format!("web-{number}"));
         for number in 1..=WORKLOADS {
             all(number).available(PATIENCE * 2).await?;
         }
-        ensure!(written(ns)?.is_empty(), "written while it is off: {:?}", written(ns)?);
+        ensure!(written_pods(ns)?.is_empty(), "written while it is off: {:?}", written_pods(ns)?);
 
         belay.upgrade(on()).await?;
-        at_work(ns, belay).await?;
+        wait_until_running(ns, belay).await?;
         // Listing this many pods is slow, so wait for the metric before the first list.
         ns.eventually("the first values are written", PATIENCE, async || {
             let written = counted(belay, "belay_deletion_cost_writes_total", "result=\"Ok\"").await?;
-            ensure!(written >= (RANKED * PODS_A_NODE) as u64, "{written} are");
+            ensure!(written >= (RANKED * PODS_PER_NODE) as u64, "{written} are");
             Ok(())
         })
         .await?;
         let ranks = ranked(ns, RANKED).await?;
         after_passes(ns, belay, 2).await?;
-        let first = written(ns)?;
-        let (writes, pods, expected) = (first.len(), as_set(&first).len(), RANKED * PODS_A_NODE);
+        let first = written_pods(ns)?;
+        let (writes, pods, expected) = (first.len(), as_set(&first).len(), RANKED * PODS_PER_NODE);
         ensure!(writes == expected && pods == expected, "{writes} writes on {pods} pods to give {expected} a value");
 
         let quiet = all_writes(ns)?.len();
@@ -60,14 +62,14 @@ fn a_hundred_nodes_at_rest_cost_no_write_and_a_node_that_changes_costs_those_of_
         order.sort_unstable();
         let (_, protected) = *order.get(order.len() / 2).context("no node is ranked")?;
         let own = on_node(ns, protected).await?;
-        let before = written(ns)?.len();
+        let before = written_pods(ns)?.len();
         ns.kubectl(["annotate", "node", protected, &format!("{DO_NOT_DISRUPT}=true")]).ok().await?;
         let mut expected = ranks.clone();
         expected.remove(protected);
         let left = ranked(ns, RANKED - 1).await?;
         ensure!(left == expected, "the ranks of others changed: {left:?}, not {expected:?}");
         after_passes(ns, belay, 2).await?;
-        let since: Vec<String> = written(ns)?.split_off(before);
+        let since: Vec<String> = written_pods(ns)?.split_off(before);
         ensure!(
             as_set(&since) == own && since.len() == own.len(),
             "{} writes, not {}: {since:?}",
@@ -76,20 +78,20 @@ fn a_hundred_nodes_at_rest_cost_no_write_and_a_node_that_changes_costs_those_of_
         );
 
         // Add an empty node, and then fill it.
-        let before = written(ns)?.len();
-        let new = nodes(ns, 1, PODS_A_NODE as u32).await?.swap_remove(0);
+        let before = written_pods(ns)?.len();
+        let new = nodes(ns, 1, PODS_PER_NODE as u32).await?.swap_remove(0);
         after_passes(ns, belay, 2).await?;
-        let since = written(ns)?.split_off(before);
+        let since = written_pods(ns)?.split_off(before);
         ensure!(since.is_empty(), "adding an empty node caused the writes {since:?}");
         let grown = all(1);
-        grown.scale((replicas + PODS_A_NODE) as i32).await?;
+        grown.scale((replicas + PODS_PER_NODE) as i32).await?;
         grown.available(PATIENCE).await?;
         let own = on_node(ns, &new).await?;
-        ensure!(own.len() == PODS_A_NODE, "{} pods are on the new node", own.len());
+        ensure!(own.len() == PODS_PER_NODE, "{} pods are on the new node", own.len());
         let after = ranked(ns, RANKED).await?;
         ensure!(after.contains_key(&new), "the new node has no rank: {after:?}");
         after_passes(ns, belay, 3).await?;
-        let since = as_set(&written(ns)?.split_off(before));
+        let since = as_set(&written_pods(ns)?.split_off(before));
         let others: Vec<&String> = since.difference(&own).collect();
         ensure!(others.is_empty(), "adding a node caused writes to other pods: {others:?}");
         Ok(())
@@ -118,7 +120,7 @@ async fn ranked(ns: &Namespace, count: usize) -> anyhow::Result<BTreeMap<String,
         }
         let mut ranks = BTreeMap::new();
         for (node, pods) in of_node {
-            let values = pods.iter().map(|pod| ours(pod)).collect::<anyhow::Result<Vec<_>>>()?;
+            let values = pods.iter().map(|pod| belay_cost(pod)).collect::<anyhow::Result<Vec<_>>>()?;
             ensure!(values.iter().all(|value| *value == values[0]), "{node} has {values:?}");
             ranks.extend(values[0].map(|value| (node.clone(), value)));
         }

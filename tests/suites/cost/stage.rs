@@ -29,7 +29,7 @@ pub(crate) const POOL: (&str, &str) = ("cloud.google.com/gke-nodepool", "tests")
 static STAGE: Mutex<()> = Mutex::new(());
 
 /// Runs a test exclusively, in a new namespace, with deletion costs enabled for the test nodes.
-pub(crate) fn cost(name: &str, body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>) {
+pub(crate) fn cost_test(name: &str, body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>) {
     with_values(name, on(), body);
 }
 
@@ -56,7 +56,7 @@ async fn installed(
     body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let belay = ns.cluster().install_belay(values).await?;
-    at_work(ns, &belay).await?;
+    wait_until_running(ns, &belay).await?;
     body(ns, &belay).await
 }
 
@@ -86,7 +86,7 @@ pub(crate) fn off() -> Value {
 
 /// Waits until there is a leader, the API server can call the webhooks, and old webhook pods are gone. A terminating
 /// pod can still receive requests.
-pub(crate) async fn at_work(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
+pub(crate) async fn wait_until_running(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
     ns.eventually("Belay is running", PATIENCE, async || {
         belay.leader().await?;
         for pod in belay.webhook_pods().await? {
@@ -113,7 +113,7 @@ pub(crate) async fn nodes(ns: &Namespace, count: usize, pods: u32) -> anyhow::Re
 pub(crate) async fn counted(belay: &Belay, metric: &str, labels: &str) -> anyhow::Result<u64> {
     let mut pods = belay.controller_pods().await?;
     pods.retain(|pod| !pod.terminating);
-    belay.counted(&pods, metric, labels).await
+    belay.metric_sum(&pods, metric, labels).await
 }
 
 /// Returns how many times Belay has ranked the nodes.
@@ -140,12 +140,12 @@ pub(crate) async fn after_passes(ns: &Namespace, belay: &Belay, count: u64) -> a
 }
 
 /// Waits until the test's pods have settled and Belay has ranked the nodes again.
-pub(crate) async fn rested(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
-    rested_in(ns, belay, SETTLE).await
+pub(crate) async fn wait_until_settled(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
+    wait_until_settled_for(ns, belay, SETTLE).await
 }
 
 /// Like [`wait_until_settled`], with a different settle period.
-pub(crate) async fn rested_in(ns: &Namespace, belay: &Belay, settle: Duration) -> anyhow::Result<()> {
+pub(crate) async fn wait_until_settled_for(ns: &Namespace, belay: &Belay, settle: Duration) -> anyhow::Result<()> {
     let pods = ns.pods("").await?;
     let youngest = pods.into_iter().filter_map(|pod| pod.pod.metadata.creation_timestamp).max();
     let youngest = youngest.context("this test has no pods")?.0;

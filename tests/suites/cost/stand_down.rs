@@ -7,16 +7,16 @@ use belay_e2e::world::{Belay, Namespace, PodInfo, Workload};
 use serde_json::json;
 
 use crate::busy_support::{COST, mark, patch_metadata, record};
-use crate::cost::stage::{PATIENCE, STAND_DOWN, cost, counted, nodes};
-use crate::cost::values::{only_on, order, ours, steady, told};
+use crate::cost::stage::{PATIENCE, STAND_DOWN, cost_test, counted, nodes};
+use crate::cost::values::{belay_cost, events_by_reason, only_on, order, ready_pods};
 use crate::support::SOON;
 
 /// The other controller writes costs greater than this.
 const LEAST: i32 = 5;
 
 #[test]
-fn a_replica_set_that_another_controller_writes_on_is_left_alone_until_it_has_gone_and_longer_the_second_time() {
-    cost("set", async |ns: &Namespace, belay: &Belay| {
+fn other_writer_pauses_a_replica_set_with_backoff() {
+    cost_test("set", async |ns: &Namespace, belay: &Belay| {
         let nodes = nodes(ns, 3, 4).await?;
         let mut bystanders = Vec::new();
         for (number, node) in nodes.iter().enumerate() {
@@ -29,27 +29,27 @@ fn a_replica_set_that_another_controller_writes_on_is_left_alone_until_it_has_go
         let web = ns.web("web").replicas(6).grace(1).create().await?;
         web.available(SOON).await?;
         order(ns, belay, &web).await?;
-        let set = set_of(&web).await?;
+        let set = replica_set_name(&web).await?;
         let [first, second] = one_of_each_node(&web, &nodes).await?;
 
         for (turn, rewritten, others) in [(1, &first, &second[..]), (2, &second, &[])] {
-            let since = stands_down(ns, belay, rewritten, ("ReplicaSet", &set), turn).await?;
-            without_ours(ns, others).await?;
+            let since = overwrite_until_paused(ns, belay, rewritten, ("ReplicaSet", &set), turn).await?;
+            wait_for_no_costs(ns, others).await?;
             for bystander in &bystanders {
-                ensure!(all_ours(bystander).await?, "{} has lost its values", bystander.name());
+                ensure!(all_have_belay_cost(bystander).await?, "{} has lost its values", bystander.name());
             }
-            resumes(ns, belay, "ReplicaSet", &set, turn).await?;
+            wait_for_resume(ns, belay, "ReplicaSet", &set, turn).await?;
             let (away, least) = (since.elapsed(), STAND_DOWN * turn);
             ensure!(away >= least, "it came back after {away:?}, not {least:?}");
-            each_has_its_own(ns, others, rewritten).await?;
+            ensure_costs_after_resume(ns, others, rewritten).await?;
         }
         Ok(())
     });
 }
 
 #[test]
-fn a_node_on_which_another_controller_writes_is_left_alone_until_it_has_gone() {
-    cost("node", async |ns: &Namespace, belay: &Belay| {
+fn other_writer_pauses_a_node_until_it_stops() {
+    cost_test("node", async |ns: &Namespace, belay: &Belay| {
         let nodes = nodes(ns, 2, 8).await?;
         let mut workloads = Vec::new();
         for name in ["web", "api"] {
@@ -62,7 +62,7 @@ fn a_node_on_which_another_controller_writes_is_left_alone_until_it_has_gone() {
         }
         ns.eventually("all pods have costs", PATIENCE, async || {
             for workload in &workloads {
-                ensure!(all_ours(workload).await?, "those of {} do not", workload.name());
+                ensure!(all_have_belay_cost(workload).await?, "those of {} do not", workload.name());
             }
             Ok(())
         })
@@ -70,36 +70,36 @@ fn a_node_on_which_another_controller_writes_is_left_alone_until_it_has_gone() {
         let [web, elsewhere, api, also_elsewhere] = &workloads[..] else { bail!("not four workloads") };
         let mut pods: Vec<String> = Vec::new();
         for workload in [web, api] {
-            pods.extend(steady(workload).await?.into_iter().map(|pod| pod.name));
+            pods.extend(ready_pods(workload).await?.into_iter().map(|pod| pod.name));
         }
         let (rewritten, left) = pods.split_at(3);
-        stands_down(ns, belay, rewritten, ("Node", &nodes[0]), 1).await?;
-        without_ours(ns, left).await?;
+        overwrite_until_paused(ns, belay, rewritten, ("Node", &nodes[0]), 1).await?;
+        wait_for_no_costs(ns, left).await?;
         for workload in [elsewhere, also_elsewhere] {
-            ensure!(all_ours(workload).await?, "{} has lost its values", workload.name());
+            ensure!(all_have_belay_cost(workload).await?, "{} has lost its values", workload.name());
         }
-        resumes(ns, belay, "Node", &nodes[0], 1).await?;
-        each_has_its_own(ns, left, rewritten).await
+        wait_for_resume(ns, belay, "Node", &nodes[0], 1).await?;
+        ensure_costs_after_resume(ns, left, rewritten).await
     });
 }
 
 /// Waits until `others` have Belay's costs again, and checks that `rewritten` keep the other controller's costs.
-async fn each_has_its_own(ns: &Namespace, others: &[String], rewritten: &[String]) -> anyhow::Result<()> {
+async fn ensure_costs_after_resume(ns: &Namespace, others: &[String], rewritten: &[String]) -> anyhow::Result<()> {
     ns.eventually("the unmodified pods have costs again", SOON, async || {
         for pod in others {
-            ensure!(ours(&ns.pod_info(pod).await?)?.is_some(), "{pod} has no cost");
+            ensure!(belay_cost(&ns.pod_info(pod).await?)?.is_some(), "{pod} has no cost");
         }
         Ok(())
     })
     .await?;
     for pod in rewritten {
-        theirs(&ns.pod_info(pod).await?)?;
+        ensure_foreign_cost(&ns.pod_info(pod).await?)?;
     }
     Ok(())
 }
 
 /// Overwrites the costs of `pods` repeatedly until Belay pauses. Returns the time of the last overwrite.
-async fn stands_down(
+async fn overwrite_until_paused(
     ns: &Namespace,
     belay: &Belay,
     pods: &[String],
@@ -116,40 +116,40 @@ async fn stands_down(
                 patch_metadata(ns, pod, json!({ "annotations": { COST: value.to_string() } })).await?;
             }
         }
-        let standing = standing_down(belay, kind).await?;
+        let standing = paused_count(belay, kind).await?;
         ensure!(standing == 1, "the metric says {standing}");
-        told_times(ns, "DeletionCostStoodDown", object, times).await
+        ensure_event_count(ns, "DeletionCostStoodDown", object, times).await
     })
     .await?;
     came.context("the other controller never wrote")
 }
 
-async fn resumes(ns: &Namespace, belay: &Belay, kind: &str, object: &str, times: u32) -> anyhow::Result<()> {
+async fn wait_for_resume(ns: &Namespace, belay: &Belay, kind: &str, object: &str, times: u32) -> anyhow::Result<()> {
     ns.eventually(&format!("Belay resumes for the {kind} {object}"), SOON, async || {
-        let standing = standing_down(belay, kind).await?;
+        let standing = paused_count(belay, kind).await?;
         ensure!(standing == 0, "the metric says {standing}");
-        told_times(ns, "DeletionCostResumed", object, times).await
+        ensure_event_count(ns, "DeletionCostResumed", object, times).await
     })
     .await
 }
 
-async fn standing_down(belay: &Belay, kind: &str) -> anyhow::Result<u64> {
+async fn paused_count(belay: &Belay, kind: &str) -> anyhow::Result<u64> {
     let series = format!("kind=\"{kind}\"");
     counted(belay, "belay_deletion_cost_stood_down", &series).await
 }
 
 /// Checks that an Event occurred `times` times, as separate Events or as a series.
-async fn told_times(ns: &Namespace, reason: &str, object: &str, times: u32) -> anyhow::Result<()> {
-    let events = told(ns, reason, object).await?;
+async fn ensure_event_count(ns: &Namespace, reason: &str, object: &str, times: u32) -> anyhow::Result<()> {
+    let events = events_by_reason(ns, reason, object).await?;
     let count: u64 = events.iter().map(|event| event["series"]["count"].as_u64().unwrap_or(1)).sum();
     ensure!(count == u64::from(times), "{reason} about {object} was emitted {count} times: {events:#?}");
     Ok(())
 }
 
-async fn without_ours(ns: &Namespace, pods: &[String]) -> anyhow::Result<()> {
+async fn wait_for_no_costs(ns: &Namespace, pods: &[String]) -> anyhow::Result<()> {
     ns.eventually("Belay removes its costs", SOON, async || {
         for pod in pods {
-            let value = ours(&ns.pod_info(pod).await?)?;
+            let value = belay_cost(&ns.pod_info(pod).await?)?;
             ensure!(value.is_none(), "{pod} has cost {value:?}");
         }
         Ok(())
@@ -157,7 +157,7 @@ async fn without_ours(ns: &Namespace, pods: &[String]) -> anyhow::Result<()> {
     .await
 }
 
-fn theirs(pod: &PodInfo) -> anyhow::Result<()> {
+fn ensure_foreign_cost(pod: &PodInfo) -> anyhow::Result<()> {
     let value = mark(pod, COST);
     let number = value.as_ref().and_then(|value| value.parse::<i32>().ok());
     ensure!(number.is_some_and(|number| number > LEAST), "{} has cost {value:?}", pod.name);
@@ -165,12 +165,12 @@ fn theirs(pod: &PodInfo) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn all_ours(workload: &Workload) -> anyhow::Result<bool> {
-    let values = steady(workload).await?.iter().map(ours).collect::<anyhow::Result<Vec<_>>>()?;
+async fn all_have_belay_cost(workload: &Workload) -> anyhow::Result<bool> {
+    let values = ready_pods(workload).await?.iter().map(belay_cost).collect::<anyhow::Result<Vec<_>>>()?;
     Ok(values.iter().all(Option::is_some))
 }
 
-async fn set_of(workload: &Workload) -> anyhow::Result<String> {
+async fn replica_set_name(workload: &Workload) -> anyhow::Result<String> {
     let set = workload.replica_sets().await?.into_iter().next().context("no ReplicaSet")?;
     set.metadata.name.context("a ReplicaSet without a name")
 }
@@ -178,7 +178,7 @@ async fn set_of(workload: &Workload) -> anyhow::Result<String> {
 /// Splits a workload with two pods per node into two halves, each with one pod from every node.
 async fn one_of_each_node(workload: &Workload, nodes: &[String]) -> anyhow::Result<[Vec<String>; 2]> {
     let mut halves = [Vec::new(), Vec::new()];
-    let pods = steady(workload).await?;
+    let pods = ready_pods(workload).await?;
     for node in nodes {
         let on_node: Vec<&PodInfo> = pods.iter().filter(|pod| pod.node == *node).collect();
         let [one, other] = on_node[..] else { bail!("{} pods are on {node}", on_node.len()) };

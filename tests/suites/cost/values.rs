@@ -7,7 +7,7 @@ use belay_e2e::world::{Belay, Namespace, PodInfo, Web, Workload};
 use serde_json::Value;
 
 use crate::busy_support::{COST, mark, record};
-use crate::cost::stage::{PATIENCE, rested};
+use crate::cost::stage::{PATIENCE, wait_until_settled};
 use crate::support::SOON;
 
 /// The maximum magnitude of a cost that Belay writes.
@@ -17,7 +17,7 @@ const BOUND: i32 = 1 << 20;
 const TIER: i32 = 2048;
 
 /// Returns the cost that Belay set on a pod. Fails if the pod's cost does not match Belay's record.
-pub(crate) fn ours(pod: &PodInfo) -> anyhow::Result<Option<i32>> {
+pub(crate) fn belay_cost(pod: &PodInfo) -> anyhow::Result<Option<i32>> {
     match (mark(pod, COST), record(pod)?.remove(COST)) {
         (None, None) => Ok(None),
         (Some(value), Some(Some(recorded))) if value == recorded => {
@@ -44,7 +44,7 @@ pub(crate) fn only_on<'a>(web: Web<'a>, node: &str) -> Web<'a> {
 }
 
 /// Returns a workload's non-terminating pods, sorted by name. Fails unless all replicas are bound and Ready.
-pub(crate) async fn steady(workload: &Workload) -> anyhow::Result<Vec<PodInfo>> {
+pub(crate) async fn ready_pods(workload: &Workload) -> anyhow::Result<Vec<PodInfo>> {
     let mut pods = workload.pods().await?;
     pods.retain(|pod| !pod.terminating);
     let wanted = workload.deployment().await?.spec.replicas.unwrap_or(1);
@@ -58,7 +58,7 @@ pub(crate) async fn steady(workload: &Workload) -> anyhow::Result<Vec<PodInfo>> 
 
 /// Returns the number of a workload's pods on each of these nodes.
 pub(crate) async fn placement(workload: &Workload, nodes: &[String]) -> anyhow::Result<Vec<usize>> {
-    let pods = steady(workload).await?;
+    let pods = ready_pods(workload).await?;
     Ok(nodes.iter().map(|node| pods.iter().filter(|pod| pod.node == *node).count()).collect())
 }
 
@@ -66,7 +66,7 @@ pub(crate) async fn placement(workload: &Workload, nodes: &[String]) -> anyhow::
 pub(crate) fn by_node(pods: &[PodInfo]) -> anyhow::Result<BTreeMap<String, i32>> {
     let mut values = BTreeMap::new();
     for pod in pods {
-        let value = ours(pod)?.with_context(|| format!("{} has no cost", pod.name))?;
+        let value = belay_cost(pod)?.with_context(|| format!("{} has no cost", pod.name))?;
         let first = *values.entry(pod.node.clone()).or_insert(value);
         ensure!(first == value, "{} has cost {value}, but other pods on {} have {first}", pod.name, pod.node);
     }
@@ -75,9 +75,9 @@ pub(crate) fn by_node(pods: &[PodInfo]) -> anyhow::Result<BTreeMap<String, i32>>
 
 /// Waits until a workload's pods have settled and have their nodes' ranks. Returns the nodes in emptying order.
 pub(crate) async fn order(ns: &Namespace, belay: &Belay, workload: &Workload) -> anyhow::Result<Vec<String>> {
-    rested(ns, belay).await?;
+    wait_until_settled(ns, belay).await?;
     ns.eventually(&format!("{} follows the ranks of its nodes", workload.name()), PATIENCE, async || {
-        let values = by_node(&steady(workload).await?)?;
+        let values = by_node(&ready_pods(workload).await?)?;
         let mut order: Vec<(i32, String)> = values.into_iter().map(|(node, value)| (value, node)).collect();
         order.sort_unstable();
         ensure!(order.windows(2).all(|two| two[0].0 < two[1].0), "nodes share a rank: {order:?}");
@@ -89,7 +89,7 @@ pub(crate) async fn order(ns: &Namespace, belay: &Belay, workload: &Workload) ->
 /// Waits until a workload's pods have their nodes' ranks, and the ranks ascend in the order of `nodes`.
 pub(crate) async fn ranked_in_order(ns: &Namespace, workload: &Workload, nodes: &[&String]) -> anyhow::Result<()> {
     ns.eventually(&format!("{} has ascending costs on {nodes:?}", workload.name()), PATIENCE, async || {
-        let values = by_node(&steady(workload).await?)?;
+        let values = by_node(&ready_pods(workload).await?)?;
         let row: Option<Vec<i32>> = nodes.iter().map(|node| values.get(*node).copied()).collect();
         let row = row.with_context(|| format!("not all of them have pods: {values:?}"))?;
         ensure!(row.is_sorted_by(|one, next| one < next), "the ranks are {values:?}");
@@ -100,7 +100,7 @@ pub(crate) async fn ranked_in_order(ns: &Namespace, workload: &Workload, nodes: 
 
 /// Scales a workload down, checks that the pods with the lowest costs were deleted, and returns those pods.
 pub(crate) async fn shrink(ns: &Namespace, workload: &Workload, replicas: i32) -> anyhow::Result<Vec<PodInfo>> {
-    let before = steady(workload).await?;
+    let before = ready_pods(workload).await?;
     let stay = resize(ns, workload, replicas).await?;
     let (stayed, gone): (Vec<_>, Vec<_>) = before.into_iter().partition(|pod| stay.contains(&pod.uid));
     ensure!(stayed.len() == stay.len(), "{} has new pods", workload.name());
@@ -116,7 +116,7 @@ pub(crate) async fn shrink(ns: &Namespace, workload: &Workload, replicas: i32) -
 pub(crate) async fn resize(ns: &Namespace, workload: &Workload, replicas: i32) -> anyhow::Result<BTreeSet<String>> {
     workload.scale(replicas).await?;
     ns.eventually(&format!("{} has {replicas} pods", workload.name()), SOON, async || {
-        let pods = steady(workload).await?;
+        let pods = ready_pods(workload).await?;
         Ok(pods.into_iter().map(|pod| pod.uid).collect())
     })
     .await
@@ -128,13 +128,13 @@ pub(crate) fn cost(pod: &PodInfo) -> i32 {
 }
 
 /// Describes each pod's node and cost, for failure messages.
-pub(crate) fn sheet(pods: &[PodInfo]) -> Vec<String> {
+pub(crate) fn describe_costs(pods: &[PodInfo]) -> Vec<String> {
     let line = |pod: &PodInfo| format!("{} on {} has cost {:?}", pod.name, pod.node, mark(pod, COST));
     pods.iter().map(line).collect()
 }
 
 /// Returns the Events with this reason about an object, from all namespaces.
-pub(crate) async fn told(ns: &Namespace, reason: &str, object: &str) -> anyhow::Result<Vec<Value>> {
+pub(crate) async fn events_by_reason(ns: &Namespace, reason: &str, object: &str) -> anyhow::Result<Vec<Value>> {
     // kubectl can take seconds, which is too slow: this runs for each pod, and before a pause expires.
     let path = format!("/apis/events.k8s.io/v1/events?fieldSelector=reason%3D{reason}");
     let mut list: Value = ns.client().request(http::Request::get(path).body(Vec::new())?).await?;

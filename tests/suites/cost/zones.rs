@@ -6,8 +6,8 @@ use anyhow::{Context as _, ensure};
 use belay_e2e::world::{Belay, Namespace, PodInfo, Web, Workload};
 use k8s_openapi::api::core::v1::TopologySpreadConstraint;
 
-use crate::cost::stage::{PATIENCE, cost, nodes, rested};
-use crate::cost::values::{ours, rank, resize, sheet, shrink, steady};
+use crate::cost::stage::{PATIENCE, cost_test, nodes, wait_until_settled};
+use crate::cost::values::{belay_cost, describe_costs, rank, ready_pods, resize, shrink};
 use crate::support::SOON;
 
 const ZONE: &str = "topology.kubernetes.io/zone";
@@ -29,29 +29,29 @@ pub(crate) fn over_zones(web: Web<'_>) -> Web<'_> {
 }
 
 #[test]
-fn two_workloads_over_three_zones_keep_their_skew_at_every_step_down_to_one_pod() {
-    cost("zones", async |ns: &Namespace, belay: &Belay| {
+fn zone_skew_holds_at_every_step_down_to_one_pod() {
+    cost_test("zones", async |ns: &Namespace, belay: &Belay| {
         let nodes = nodes(ns, 6, 20).await?;
-        let zones = Zones::of(&nodes);
+        let zones = Zones::new(&nodes);
         let web = over_zones(ns.web("web").replicas(9).grace(1)).create().await?;
         let api = over_zones(ns.web("api").replicas(8).grace(1)).create().await?;
         for workload in [&web, &api] {
             workload.available(SOON).await?;
         }
-        rested(ns, belay).await?;
+        wait_until_settled(ns, belay).await?;
         for workload in [&web, &api] {
-            zones.followed(ns, workload).await?;
-            zones.ensure_level(&steady(workload).await?)?;
+            zones.wait_for_costs(ns, workload).await?;
+            zones.ensure_balanced(&ready_pods(workload).await?)?;
         }
         for replicas in (1..9).rev() {
             for workload in [&web, &api] {
                 if replicas == 8 && workload.name() == "api" {
                     continue;
                 }
-                let before = sheet(&steady(workload).await?);
+                let before = describe_costs(&ready_pods(workload).await?);
                 shrink(ns, workload, replicas).await?;
-                let pods = steady(workload).await?;
-                zones.ensure_level(&pods).with_context(|| format!("{replicas} are left of {before:#?}"))?;
+                let pods = ready_pods(workload).await?;
+                zones.ensure_balanced(&pods).with_context(|| format!("{replicas} are left of {before:#?}"))?;
             }
         }
         Ok(())
@@ -59,18 +59,20 @@ fn two_workloads_over_three_zones_keep_their_skew_at_every_step_down_to_one_pod(
 }
 
 #[test]
-fn a_workload_over_three_zones_keeps_its_skew_when_it_shrinks_by_many_pods_at_once_and_grows_again() {
-    cost("leaps", async |ns: &Namespace, belay: &Belay| {
+fn zone_skew_holds_across_large_scale_downs_and_ups() {
+    cost_test("leaps", async |ns: &Namespace, belay: &Belay| {
         let nodes = nodes(ns, 6, 20).await?;
-        let zones = Zones::of(&nodes);
+        let zones = Zones::new(&nodes);
         let web = over_zones(ns.web("web").replicas(12).grace(1)).create().await?;
         web.available(SOON).await?;
         for (down, up) in [(7, 11), (4, 9), (2, 12), (1, 5)] {
-            rested(ns, belay).await?;
-            zones.followed(ns, &web).await?;
-            let before = sheet(&steady(&web).await?);
+            wait_until_settled(ns, belay).await?;
+            zones.wait_for_costs(ns, &web).await?;
+            let before = describe_costs(&ready_pods(&web).await?);
             shrink(ns, &web, down).await?;
-            zones.ensure_level(&steady(&web).await?).with_context(|| format!("{down} are left of {before:#?}"))?;
+            zones
+                .ensure_balanced(&ready_pods(&web).await?)
+                .with_context(|| format!("{down} are left of {before:#?}"))?;
             resize(ns, &web, up).await?;
         }
         Ok(())
@@ -81,7 +83,7 @@ fn a_workload_over_three_zones_keeps_its_skew_when_it_shrinks_by_many_pods_at_on
 struct Zones(BTreeMap<String, usize>);
 
 impl Zones {
-    fn of(nodes: &[String]) -> Self {
+    fn new(nodes: &[String]) -> Self {
         Self(nodes.iter().enumerate().map(|(index, node)| (node.clone(), index % 3)).collect())
     }
 
@@ -90,7 +92,7 @@ impl Zones {
     }
 
     /// Checks that the zones' pod counts differ by at most one.
-    fn ensure_level(&self, pods: &[PodInfo]) -> anyhow::Result<()> {
+    fn ensure_balanced(&self, pods: &[PodInfo]) -> anyhow::Result<()> {
         let mut heights = [0; 3];
         for pod in pods {
             heights[self.zone(pod)?] += 1;
@@ -101,12 +103,12 @@ impl Zones {
     }
 
     /// Waits until every pod has a cost, and the costs in each zone follow the node ranks.
-    async fn followed(&self, ns: &Namespace, workload: &Workload) -> anyhow::Result<()> {
+    async fn wait_for_costs(&self, ns: &Namespace, workload: &Workload) -> anyhow::Result<()> {
         ns.eventually(&format!("the zones of {} empty node by node", workload.name()), PATIENCE, async || {
-            let pods = steady(workload).await?;
+            let pods = ready_pods(workload).await?;
             let mut of_zone: BTreeMap<usize, Vec<(i32, i32)>> = BTreeMap::new();
             for pod in &pods {
-                let value = ours(pod)?.with_context(|| format!("{} has no cost", pod.name))?;
+                let value = belay_cost(pod)?.with_context(|| format!("{} has no cost", pod.name))?;
                 of_zone.entry(self.zone(pod)?).or_default().push((value, rank(value)));
             }
             for (zone, values) in &mut of_zone {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::arc::{Listener, Player, ephemeral_runners};
+use belay_e2e::arc::{ArcSimulator, Listener, ephemeral_runners};
 use belay_e2e::clock;
 use belay_e2e::world::Namespace;
 use k8s_openapi::api::core::v1::Pod;
@@ -14,15 +14,16 @@ use kube::{Api, ResourceExt as _};
 use serde_json::json;
 
 use crate::busy_support::{
-    IDLE, RULE, WORKING, does, ensure_told, held_as, patch_metadata, refusal, told, worker, written,
+    IDLE, RULE, WORKING, ensure_held, ensure_hints, patch_metadata, set_activity, try_evict, wait_for_hints, worker,
+    written_pods,
 };
 use crate::support::{SOON, test_with_belay};
 
 #[test]
-fn hints_follow_jobs_reported_by_listeners_of_either_generation_with_one_write_a_job() {
+fn hints_follow_jobs_from_either_listener_with_one_write_per_job() {
     test_with_belay("follow", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let arc = Player::start(ns).await?;
+        let arc = ArcSimulator::start(ns).await?;
         let mut jobs = BTreeMap::new();
         for (name, listeners) in [
             ("old", [Listener::Old, Listener::Old]),
@@ -30,23 +31,23 @@ fn hints_follow_jobs_reported_by_listeners_of_either_generation_with_one_write_a
             // The listener is upgraded between the two jobs.
             ("mixed", [Listener::Old, Listener::New]),
         ] {
-            let set = arc.set(name, &json!({})).await?;
-            let runners = arc.runners(&set, 3, SOON).await?;
+            let set = arc.create_set(name, &json!({})).await?;
+            let runners = arc.create_runners(&set, 3, SOON).await?;
             jobs.extend(runners.into_iter().zip(listeners.map(Some).into_iter().chain([None])));
         }
         for runner in jobs.keys() {
-            ensure_told(&ns.pod_info(runner).await?, IDLE, &[])?;
+            ensure_hints(&ns.pod_info(runner).await?, IDLE, &[])?;
         }
-        ensure!(written(ns)?.is_empty(), "written to idle runners: {:?}", written(ns)?);
+        ensure!(written_pods(ns)?.is_empty(), "written to idle runners: {:?}", written_pods(ns)?);
         for (runner, listener) in &jobs {
             if let Some(listener) = listener {
                 arc.assign(runner, *listener).await?;
             }
         }
         for (runner, listener) in &jobs {
-            told(ns, runner, if listener.is_some() { WORKING } else { IDLE }, &[]).await?;
+            wait_for_hints(ns, runner, if listener.is_some() { WORKING } else { IDLE }, &[]).await?;
         }
-        let mut written = written(ns)?;
+        let mut written = written_pods(ns)?;
         written.sort();
         let busy: Vec<_> = jobs.iter().filter(|(_, job)| job.is_some()).map(|(runner, _)| runner.clone()).collect();
         ensure!(written == busy, "written {written:?}, busy {busy:?}");
@@ -66,12 +67,12 @@ fn hints_follow_jobs_reported_by_listeners_of_either_generation_with_one_write_a
 }
 
 #[test]
-fn nothing_is_written_to_a_runner_that_never_gets_a_job_whatever_else_changes() {
+fn unrelated_changes_cause_no_writes_to_an_idle_runner() {
     test_with_belay("quiet-runners", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let arc = Player::start(ns).await?;
-        let set = arc.set("linux", &json!({})).await?;
-        let runners = arc.runners(&set, 5, SOON).await?;
+        let arc = ArcSimulator::start(ns).await?;
+        let set = arc.create_set("linux", &json!({})).await?;
+        let runners = arc.create_runners(&set, 5, SOON).await?;
         let (marker, quiet) = runners.split_first().context("no runners")?;
         worker(ns, "pauses", "all-hints", "working").await?;
         ns.ready("pauses", SOON).await?;
@@ -88,11 +89,11 @@ fn nothing_is_written_to_a_runner_that_never_gets_a_job_whatever_else_changes() 
             }
         }
         // Make one pod busy and another idle. Any write caused by the changes above would precede these two.
-        does(ns, "pauses", "nothing").await?;
+        set_activity(ns, "pauses", "nothing").await?;
         arc.assign(marker, Listener::New).await?;
-        told(ns, marker, WORKING, &[]).await?;
-        told(ns, "pauses", IDLE, &[]).await?;
-        let mut written = written(ns)?;
+        wait_for_hints(ns, marker, WORKING, &[]).await?;
+        wait_for_hints(ns, "pauses", IDLE, &[]).await?;
+        let mut written = written_pods(ns)?;
         written.sort();
         ensure!(written == [marker.as_str(), "pauses"], "written {written:?}");
         Ok(())
@@ -100,16 +101,16 @@ fn nothing_is_written_to_a_runner_that_never_gets_a_job_whatever_else_changes() 
 }
 
 #[test]
-fn a_job_of_a_former_pod_of_the_same_name_is_not_this_pods_job() {
+fn job_of_an_earlier_pod_with_the_same_name_is_ignored() {
     test_with_belay("former-job", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let arc = Player::start(ns).await?;
-        let set = arc.set("linux", &json!({})).await?;
-        let names = arc.runners(&set, 1, SOON).await?;
+        let arc = ArcSimulator::start(ns).await?;
+        let set = arc.create_set("linux", &json!({})).await?;
+        let names = arc.create_runners(&set, 1, SOON).await?;
         let name = names.first().context("no runner")?;
         let former = ns.pod_info(name).await?;
         arc.assign(name, Listener::New).await?;
-        told(ns, name, WORKING, &[]).await?;
+        wait_for_hints(ns, name, WORKING, &[]).await?;
         // Write and creation timestamps have one-second precision, so they must differ to be ordered.
         let reported = clock::time();
         ns.eventually("the next second", SOON, async || {
@@ -121,62 +122,62 @@ fn a_job_of_a_former_pod_of_the_same_name_is_not_this_pods_job() {
         ns.eventually("a new pod has the same name", SOON, async || {
             let pod = ns.pod_info(name).await?;
             ensure!(pod.uid != former.uid && pod.ready, "{} is not Ready", pod.uid);
-            ensure_told(&pod, IDLE, &[])
+            ensure_hints(&pod, IDLE, &[])
         })
         .await?;
         let runner = arc.runner(name).await?.context("no runner")?;
         ensure!(runner.data["status"]["jobId"].is_string(), "ARC cleared the job: {}", runner.data["status"]);
         // The webhook's live read also finds the pod idle, so Belay retires it.
-        ns.eventually("the pod is being retired", SOON, async || held_as(ns, name, "OwnerRetiring").await).await?;
-        ensure!(written(ns)?.len() == 1, "{:?}", written(ns)?);
+        ns.eventually("the pod is being retired", SOON, async || ensure_held(ns, name, "OwnerRetiring").await).await?;
+        ensure!(written_pods(ns)?.len() == 1, "{:?}", written_pods(ns)?);
         Ok(())
     });
 }
 
 #[test]
-fn a_workflow_pod_tells_that_its_runner_is_busy_though_no_job_was_reported() {
+fn workflow_pod_makes_its_runner_busy_without_a_reported_job() {
     test_with_belay("linked", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let arc = Player::start(ns).await?;
-        let set = arc.set("linux", &json!({})).await?;
-        let names = arc.runners(&set, 2, SOON).await?;
+        let arc = ArcSimulator::start(ns).await?;
+        let set = arc.create_set("linux", &json!({})).await?;
+        let names = arc.create_runners(&set, 2, SOON).await?;
         let [with, without] = names.as_slice() else { anyhow::bail!("{names:?}") };
         // The listener was unavailable when the job started, so the job is never reported.
         arc.start_job(with)?;
         let linked = arc.workflow_pod(with).await?;
-        ensure_told(&linked, WORKING, &[])?;
-        told(ns, with, WORKING, &[]).await?;
-        ensure_told(&ns.pod_info(without).await?, IDLE, &[])?;
+        ensure_hints(&linked, WORKING, &[])?;
+        wait_for_hints(ns, with, WORKING, &[]).await?;
+        ensure_hints(&ns.pod_info(without).await?, IDLE, &[])?;
         ns.ready(&linked.name, SOON).await?;
         for pod in [with, &linked.name] {
-            held_as(ns, pod, "PodBusy").await?;
+            ensure_held(ns, pod, "PodBusy").await?;
         }
-        let seen = written(ns)?;
+        let seen = written_pods(ns)?;
         ensure!(seen == [with.as_str()], "{seen:?}");
         // A finished workflow pod no longer makes its runner busy.
         ns.cluster().finish_pod(ns.name(), &linked.name, 0)?;
-        told(ns, with, IDLE, &[]).await?;
+        wait_for_hints(ns, with, IDLE, &[]).await?;
         arc.complete(with).await
     });
 }
 
 #[test]
-fn a_runner_whose_owner_is_missing_counts_as_busy() {
+fn runner_without_an_owner_is_treated_as_busy() {
     test_with_belay("no-owner", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let metadata = json!({ "name": "orphan", "labels": { "actions-ephemeral-runner": "True" } });
-        ensure_told(&ns.pod(json!({ "metadata": metadata })).await?, IDLE, &[])?;
+        ensure_hints(&ns.pod(json!({ "metadata": metadata })).await?, IDLE, &[])?;
         ns.ready("orphan", SOON).await?;
         // The owner may not have been observed yet.
-        held_as(ns, "orphan", "PodStarting").await?;
-        told(ns, "orphan", WORKING, &[]).await?;
-        held_as(ns, "orphan", "PodStateUnknown").await?;
+        ensure_held(ns, "orphan", "PodStarting").await?;
+        wait_for_hints(ns, "orphan", WORKING, &[]).await?;
+        ensure_held(ns, "orphan", "PodStateUnknown").await?;
         Ok(())
     });
 }
 
 #[test]
-fn a_kind_that_is_installed_after_belay_is_found_within_a_minute() {
+fn kind_installed_after_belay_is_found_within_a_minute() {
     const WITHIN: Duration = Duration::from_mins(1);
     test_with_belay("late-kind", async |ns: &Namespace| {
         ns.nodes(1).await?;
@@ -191,7 +192,7 @@ fn a_kind_that_is_installed_after_belay_is_found_within_a_minute() {
                 "versions": [{ "name": "v1beta7", "served": true, "storage": true, "schema": { "openAPIV3Schema": schema } }],
             },
         });
-        ns.cluster().crds(&crd.to_string()).await?;
+        ns.cluster().install_crds(&crd.to_string()).await?;
         let resource = ApiResource::from_gvk(&GroupVersionKind::gvk("late.example.com", "v1beta7", "Worker"));
         let workers: Api<DynamicObject> = ns.custom(&resource);
         let mut object = DynamicObject::new("late", &resource);
@@ -203,34 +204,34 @@ fn a_kind_that_is_installed_after_belay_is_found_within_a_minute() {
         ns.pod(json!({ "metadata": { "name": "late", "labels": { RULE: "late" }, "ownerReferences": [owner] } }))
             .await?;
         ns.eventually("the kind is found", WITHIN, async || {
-            ensure_told(&ns.pod_info("late").await?, WORKING, &[])?;
+            ensure_hints(&ns.pod_info("late").await?, WORKING, &[])?;
             // The reason must not be a missing owner.
-            let refusal = refusal(ns, "late").await?.context("the eviction was allowed")?;
+            let refusal = try_evict(ns, "late").await?.context("the eviction was allowed")?;
             ensure!(refusal.cause == "PodBusy", "{refusal:?}");
             Ok(())
         })
         .await?;
         workers.patch("late", &PatchParams::default(), &Patch::Merge(json!({ "status": { "job": null } }))).await?;
-        told(ns, "late", IDLE, &[]).await?;
+        wait_for_hints(ns, "late", IDLE, &[]).await?;
         Ok(())
     });
 }
 
 #[test]
-fn a_runner_that_is_told_to_go_by_somebody_else_keeps_its_job() {
+fn runner_deleted_by_another_client_keeps_its_job() {
     test_with_belay("scaled-down", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let arc = Player::start(ns).await?;
-        let set = arc.set("linux", &json!({})).await?;
-        let names = arc.runners(&set, 1, SOON).await?;
+        let arc = ArcSimulator::start(ns).await?;
+        let set = arc.create_set("linux", &json!({})).await?;
+        let names = arc.create_runners(&set, 1, SOON).await?;
         let name = names.first().context("no runner")?;
         arc.assign(name, Listener::Old).await?;
-        told(ns, name, WORKING, &[]).await?;
+        wait_for_hints(ns, name, WORKING, &[]).await?;
         ns.custom(&ephemeral_runners()).delete(name, &DeleteParams::default()).await?;
         // GitHub does not remove a runner that has a job. The pod keeps running, so Belay denies its eviction.
-        let refusal = refusal(ns, name).await?.context("the eviction was allowed")?;
+        let refusal = try_evict(ns, name).await?.context("the eviction was allowed")?;
         ensure!(["PodBusy", "OwnerRetiring"].contains(&refusal.cause.as_str()), "{refusal:?}");
-        ensure_told(&ns.pod_info(name).await?, WORKING, &[])?;
+        ensure_hints(&ns.pod_info(name).await?, WORKING, &[])?;
         arc.complete(name).await?;
         ensure!(arc.lost().is_empty(), "{:?}", arc.lost());
         Ok(())

@@ -3,31 +3,31 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use belay_e2e::arc::{Listener, Player};
+use belay_e2e::arc::{ArcSimulator, Listener};
 use belay_e2e::world::{Namespace, PodInfo};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
-use crate::busy_support::{IDLE, WORKING, ensure_told, governed_by, held_as, refusal, told, worker};
-use crate::support::{SOON, events, evict, evict_until_it_passes, hold_in_phase, holds, test_with_belay};
+use crate::busy_support::{IDLE, WORKING, ensure_held, ensure_hints, governed_by, try_evict, wait_for_hints, worker};
+use crate::support::{SOON, events, evict, evict_until_allowed, hold_in_phase, holds, test_with_belay};
 
 /// Creates an idle and a busy runner on one node, and a second node for their replacements.
-async fn idle_and_busy(ns: &Namespace, arc: &Player<'_>, template: &Value) -> anyhow::Result<(PodInfo, PodInfo)> {
+async fn idle_and_busy(ns: &Namespace, arc: &ArcSimulator<'_>, template: &Value) -> anyhow::Result<(PodInfo, PodInfo)> {
     ns.nodes(1).await?;
-    let set = arc.set("linux", template).await?;
-    let names = arc.runners(&set, 2, SOON).await?;
+    let set = arc.create_set("linux", template).await?;
+    let names = arc.create_runners(&set, 2, SOON).await?;
     ns.nodes(1).await?;
     let [idle, busy] = names.as_slice() else { bail!("{names:?}") };
     arc.assign(busy, Listener::New).await?;
-    told(ns, busy, WORKING, &[]).await?;
+    wait_for_hints(ns, busy, WORKING, &[]).await?;
     Ok((ns.pod_info(idle).await?, ns.pod_info(busy).await?))
 }
 
 #[test]
-fn an_idle_runner_leaves_at_once_and_a_busy_one_when_its_job_has_ended() {
+fn drain_evicts_idle_runner_and_waits_for_busy_runner() {
     test_with_belay("drain", async |ns: &Namespace| {
-        let arc = Player::start(ns).await?;
+        let arc = ArcSimulator::start(ns).await?;
         let (idle, busy) = idle_and_busy(ns, &arc, &governed_by("allow")).await?;
         ensure!(idle.node == busy.node, "they are on two nodes");
         let drain = ns.drain(&busy.node, &["--timeout=180s"]).await?;
@@ -56,9 +56,9 @@ fn an_idle_runner_leaves_at_once_and_a_busy_one_when_its_job_has_ended() {
 }
 
 #[test]
-fn an_idle_runner_is_retired_by_its_owner_and_the_drain_ends() {
+fn drain_retires_an_idle_runner_by_deleting_its_owner() {
     test_with_belay("retire", async |ns: &Namespace| {
-        let arc = Player::start(ns).await?;
+        let arc = ArcSimulator::start(ns).await?;
         let (idle, busy) = idle_and_busy(ns, &arc, &json!({})).await?;
         let owner = arc.runner(&idle.name).await?.context("no runner")?;
         let drain = ns.drain(&idle.node, &["--timeout=180s"]).await?;
@@ -87,17 +87,17 @@ fn an_idle_runner_is_retired_by_its_owner_and_the_drain_ends() {
 }
 
 #[test]
-fn a_job_that_starts_between_the_drains_list_and_the_eviction_is_not_lost() {
+fn job_that_starts_just_before_the_eviction_is_not_lost() {
     test_with_belay("race", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let arc = Player::start(ns).await?;
-        let set = arc.set("linux", &json!({})).await?;
-        let names = arc.runners(&set, 1, SOON).await?;
+        let arc = ArcSimulator::start(ns).await?;
+        let set = arc.create_set("linux", &json!({})).await?;
+        let names = arc.create_runners(&set, 1, SOON).await?;
         let name = names.first().context("no runner")?;
         let runner = ns.pod_info(name).await?;
         // GitHub has started the job, but no object in the cluster shows it.
         arc.start_job(name)?;
-        ensure_told(&ns.pod_info(name).await?, IDLE, &[])?;
+        ensure_hints(&ns.pod_info(name).await?, IDLE, &[])?;
         let drain = ns.drain(&runner.node, &["--timeout=180s"]).await?;
         drain.line(&format!("belay: holding {name}"), SOON).await?;
         ns.eventually("the owner is being deleted", SOON, async || {
@@ -127,19 +127,19 @@ fn a_job_that_starts_between_the_drains_list_and_the_eviction_is_not_lost() {
 }
 
 #[test]
-fn a_job_that_is_reported_a_moment_before_the_eviction_is_seen_by_a_live_look() {
+fn live_read_sees_a_job_reported_just_before_the_eviction() {
     test_with_belay("live", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let arc = Player::start(ns).await?;
-        let set = arc.set("linux", &governed_by("allow")).await?;
-        let names = arc.runners(&set, 12, SOON).await?;
+        let arc = ArcSimulator::start(ns).await?;
+        let set = arc.create_set("linux", &governed_by("allow")).await?;
+        let names = arc.create_runners(&set, 12, SOON).await?;
         for (name, listener) in names.iter().zip([Listener::Old, Listener::New].into_iter().cycle()) {
             arc.assign(name, listener).await?;
             // The eviction arrives before any watch event.
-            held_as(ns, name, "PodBusy").await?;
+            ensure_held(ns, name, "PodBusy").await?;
         }
         for name in &names {
-            told(ns, name, WORKING, &[]).await?;
+            wait_for_hints(ns, name, WORKING, &[]).await?;
         }
         ensure!(arc.lost().is_empty(), "{:?}", arc.lost());
         Ok(())
@@ -158,9 +158,9 @@ fn no_job_is_lost_while_a_node_is_drained_and_jobs_are_assigned() {
     test_with_belay("burst", async |ns: &Namespace| {
         let nodes = ns.nodes(1).await?;
         let node = nodes.first().context("no node")?;
-        let arc = Player::start(ns).await?;
-        let set = arc.set("linux", &json!({})).await?;
-        let names = arc.runners(&set, 16, SOON).await?;
+        let arc = ArcSimulator::start(ns).await?;
+        let set = arc.create_set("linux", &json!({})).await?;
+        let names = arc.create_runners(&set, 16, SOON).await?;
         let drain = ns.drain(node, &["--timeout=240s"]).await?;
         let jobs = (0_u32..).zip(&names).map(async |(index, name)| {
             tokio::time::sleep(EVERY * index).await;
@@ -191,25 +191,25 @@ fn no_job_is_lost_while_a_node_is_drained_and_jobs_are_assigned() {
 }
 
 #[test]
-fn a_runner_that_has_just_started_is_held_for_its_grace() {
+fn new_runner_is_held_during_its_startup_grace() {
     test_with_belay("grace", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let arc = Player::start(ns).await?;
-        let set = arc.set("linux", &governed_by("grace")).await?;
-        let names = arc.runners(&set, 1, SOON).await?;
+        let arc = ArcSimulator::start(ns).await?;
+        let set = arc.create_set("linux", &governed_by("grace")).await?;
+        let names = arc.create_runners(&set, 1, SOON).await?;
         let name = names.first().context("no runner")?;
         let pod = ns.pod_info(name).await?;
-        ensure_told(&pod, IDLE, &[])?;
-        let refusal = held_as(ns, name, "PodStarting").await?;
+        ensure_hints(&pod, IDLE, &[])?;
+        let refusal = ensure_held(ns, name, "PodStarting").await?;
         ensure!(refusal.message.contains("startupGrace"), "{refusal:?}");
-        evict_until_it_passes(ns, &pod).await
+        evict_until_allowed(ns, &pod).await
     });
 }
 
 #[test]
-fn a_dry_run_of_a_drain_says_what_would_happen_and_does_nothing() {
+fn dry_run_drain_reports_holds_and_changes_nothing() {
     test_with_belay("dry", async |ns: &Namespace| {
-        let arc = Player::start(ns).await?;
+        let arc = ArcSimulator::start(ns).await?;
         let (idle, busy) = idle_and_busy(ns, &arc, &json!({})).await?;
         let exit = ns.drain(&busy.node, &["--dry-run=server"]).await?.exit(SOON).await?;
         ensure!(exit.success(), "{exit}");
@@ -219,7 +219,7 @@ fn a_dry_run_of_a_drain_says_what_would_happen_and_does_nothing() {
         }
         ensure!(!exit.text().contains("will retry"), "{exit}");
         // A real eviction creates a hold, which the dry runs did not.
-        held_as(ns, &busy.name, "PodBusy").await?;
+        ensure_held(ns, &busy.name, "PodBusy").await?;
         hold_in_phase(ns, &busy, "Active").await?;
         ensure!(holds(ns).await?.len() == 1, "{:#?}", holds(ns).await?);
         let owner = arc.runner(&idle.name).await?.context("the idle runner was retired")?;
@@ -229,7 +229,7 @@ fn a_dry_run_of_a_drain_says_what_would_happen_and_does_nothing() {
 }
 
 #[test]
-fn a_pod_that_has_done_its_work_or_works_for_too_long_is_let_go() {
+fn done_or_overdue_pod_is_evicted() {
     test_with_belay("let-go", async |ns: &Namespace| {
         ns.nodes(1).await?;
         worker(ns, "done", "patient", "ending").await?;
@@ -238,11 +238,11 @@ fn a_pod_that_has_done_its_work_or_works_for_too_long_is_let_go() {
         // Create this pod late, because its short maxBusy starts at its creation.
         worker(ns, "hung", "soon-too-long", "working").await?;
         let hung = ns.ready("hung", SOON).await?;
-        held_as(ns, "hung", "PodBusy").await?;
-        evict_until_it_passes(ns, &hung).await?;
+        ensure_held(ns, "hung", "PodBusy").await?;
+        evict_until_allowed(ns, &hung).await?;
         let hold = hold_in_phase(ns, &hung, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "Expired", "{hold}");
-        let passed = refusal(ns, "hung").await;
+        let passed = try_evict(ns, "hung").await;
         ensure!(!matches!(passed, Ok(Some(_))), "held again: {passed:?}");
         Ok(())
     });

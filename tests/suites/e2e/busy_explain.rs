@@ -1,26 +1,27 @@
 //! Runs `belay explain pod` against the cluster, with text and JSON output.
 
 use anyhow::{Context as _, bail, ensure};
-use belay_e2e::arc::{Listener, Player};
+use belay_e2e::arc::{ArcSimulator, Listener};
 use belay_e2e::world::Namespace;
 use serde_json::{Value, json};
 
 use crate::busy_support::{
-    BUSY, DESCHEDULER, IDLE, KARPENTER, SAFE, SINCE, WORKING, does, governed_by, held_as, patch_metadata, told, worker,
+    BUSY, DESCHEDULER, IDLE, KARPENTER, SAFE, SINCE, WORKING, ensure_held, governed_by, patch_metadata, set_activity,
+    wait_for_hints, worker,
 };
 use crate::support::{SOON, events, hold_in_phase, test_with_belay};
 
 #[test]
-fn a_busy_and_an_idle_runner_are_explained_with_the_expression_that_decided_and_what_each_remover_does() {
+fn explain_shows_state_expression_and_eviction_clients() {
     test_with_belay("explain", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let arc = Player::start(ns).await?;
-        let set = arc.set("linux", &governed_by("allow")).await?;
-        let runners = arc.runners(&set, 2, SOON).await?;
+        let arc = ArcSimulator::start(ns).await?;
+        let set = arc.create_set("linux", &governed_by("allow")).await?;
+        let runners = arc.create_runners(&set, 2, SOON).await?;
         let [busy, idle] = runners.as_slice() else { bail!("{runners:?}") };
         arc.assign(busy, Listener::Old).await?;
-        told(ns, busy, WORKING, &[]).await?;
-        held_as(ns, busy, "PodBusy").await?;
+        wait_for_hints(ns, busy, WORKING, &[]).await?;
+        ensure_held(ns, busy, "PodBusy").await?;
         hold_in_phase(ns, &ns.pod_info(busy).await?, "Active").await?;
 
         let report = explained(ns, busy).await?;
@@ -36,11 +37,11 @@ fn a_busy_and_an_idle_runner_are_explained_with_the_expression_that_decided_and_
         ensure!(report["eviction"]["held"] == true && report["eviction"]["reason"] == "PodBusy", "{report:#}");
         let holds = report["holds"].as_array().context("no holds")?;
         ensure!(holds.len() == 1 && holds[0]["reason"] == "Busy" && holds[0]["evictor"] == "belay-admin", "{holds:#?}");
-        outlook(&report, "Cluster Autoscaler", "Stays", SAFE.rsplit('/').next().unwrap_or_default())?;
-        outlook(&report, "Karpenter", "Stays", "do-not-disrupt")?;
-        outlook(&report, "kubectl drain", "Waits", "")?;
+        ensure_prediction(&report, "Cluster Autoscaler", "Stays", SAFE.rsplit('/').next().unwrap_or_default())?;
+        ensure_prediction(&report, "Karpenter", "Stays", "do-not-disrupt")?;
+        ensure_prediction(&report, "kubectl drain", "Waits", "")?;
         ensure!(report["unread"].is_null(), "{report:#}");
-        let text = for_people(ns, busy).await?;
+        let text = explain_text(ns, busy).await?;
         for words in [
             "State: Busy (rule arc-allow)",
             "is true",
@@ -57,15 +58,15 @@ fn a_busy_and_an_idle_runner_are_explained_with_the_expression_that_decided_and_
             ensure!(text.contains(words), "no {words:?} in\n{text}");
         }
 
-        told(ns, idle, IDLE, &[]).await?;
+        wait_for_hints(ns, idle, IDLE, &[]).await?;
         let report = explained(ns, idle).await?;
         ensure!(report["state"]["state"] == "Idle" && report["state"]["expression"].is_null(), "{report:#}");
         ensure!(report["eviction"]["held"] == false && report["eviction"]["reason"] == "Idle", "{report:#}");
         ensure!(report["hints"].as_array().is_some_and(|hints| hints.len() == 1), "{report:#}");
         ensure!(report["holds"] == json!([]), "{report:#}");
-        outlook(&report, "Cluster Autoscaler", "Goes", "safe-to-evict")?;
-        outlook(&report, "kubectl drain", "Goes", "")?;
-        let text = for_people(ns, idle).await?;
+        ensure_prediction(&report, "Cluster Autoscaler", "Goes", "safe-to-evict")?;
+        ensure_prediction(&report, "kubectl drain", "Goes", "")?;
+        let text = explain_text(ns, idle).await?;
         ensure!(text.contains("State: Idle") && text.contains("no state expression is true"), "{text}");
         ensure!(text.contains("Eviction now: allowed (Idle)"), "{text}");
         Ok(())
@@ -73,7 +74,7 @@ fn a_busy_and_an_idle_runner_are_explained_with_the_expression_that_decided_and_
 }
 
 #[test]
-fn a_value_of_somebody_elses_is_explained_as_theirs_and_one_that_was_given_up_too() {
+fn explain_attributes_a_changed_hint_to_another_client() {
     test_with_belay("explain-foreign", async |ns: &Namespace| {
         ns.nodes(1).await?;
         worker(ns, "worker", "patient", "working").await?;
@@ -88,17 +89,17 @@ fn a_value_of_somebody_elses_is_explained_as_theirs_and_one_that_was_given_up_to
         ensure!(hint(&report, SAFE)?["owner"] == "Other" && hint(&report, SAFE)?["value"] == "true", "{report:#}");
         ensure!(hint(&report, KARPENTER)?["owner"] == "Belay", "{report:#}");
         // Cluster Autoscaler reads the value regardless of who set it. Belay still holds the eviction.
-        outlook(&report, "Cluster Autoscaler", "Waits", "safe-to-evict")?;
-        let text = for_people(ns, "worker").await?;
+        ensure_prediction(&report, "Cluster Autoscaler", "Waits", "safe-to-evict")?;
+        let text = explain_text(ns, "worker").await?;
         let line = text.lines().find(|line| line.contains(SAFE)).context("no such line")?;
         ensure!(line.ends_with("Other"), "{line}");
-        does(ns, "worker", "ending").await?;
+        set_activity(ns, "worker", "ending").await?;
         Ok(())
     });
 }
 
 #[test]
-fn a_pod_of_no_rule_is_explained_and_one_that_is_not_there_is_an_error() {
+fn explain_handles_unselected_and_missing_pods() {
     test_with_belay("explain-other", async |ns: &Namespace| {
         ns.nodes(1).await?;
         ns.pod(json!({ "metadata": { "name": "other" } })).await?;
@@ -106,7 +107,7 @@ fn a_pod_of_no_rule_is_explained_and_one_that_is_not_there_is_an_error() {
         let report = explained(ns, "other").await?;
         ensure!(report["state"].is_null() && report["hints"] == json!([]), "{report:#}");
         ensure!(report["eviction"]["held"] == false, "{report:#}");
-        ensure!(for_people(ns, "other").await?.contains("no busy rule selects this pod"));
+        ensure!(explain_text(ns, "other").await?.contains("no busy rule selects this pod"));
         let exit = ns.cluster().belay().await?.run(["explain", "pod", &format!("{}/nobody", ns.name())]).await?;
         let exit = exit.output().await?;
         ensure!(exit.code == Some(1) && exit.text().contains("nobody"), "{exit}");
@@ -122,7 +123,7 @@ async fn explained(ns: &Namespace, pod: &str) -> anyhow::Result<Value> {
 }
 
 /// Runs `belay explain pod POD -n NS`.
-async fn for_people(ns: &Namespace, pod: &str) -> anyhow::Result<String> {
+async fn explain_text(ns: &Namespace, pod: &str) -> anyhow::Result<String> {
     ns.cluster().belay().await?.run(["explain", "pod", pod, "-n", ns.name()]).await?.ok().await
 }
 
@@ -138,7 +139,7 @@ fn hint<'a>(report: &'a Value, key: &str) -> anyhow::Result<&'a Value> {
 }
 
 /// Checks an eviction client's predicted verdict, and that the reason contains `because`.
-fn outlook(report: &Value, remover: &str, verdict: &str, because: &str) -> anyhow::Result<()> {
+fn ensure_prediction(report: &Value, remover: &str, verdict: &str, because: &str) -> anyhow::Result<()> {
     let all = report["removers"].as_array().context("no removers")?;
     let one = all.iter().find(|one| one["remover"] == remover).with_context(|| format!("no {remover}: {all:#?}"))?;
     ensure!(one["verdict"] == verdict, "{one:#}");

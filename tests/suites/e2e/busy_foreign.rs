@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::arc::{Listener, Player};
+use belay_e2e::arc::{ArcSimulator, Listener};
 use belay_e2e::world::Namespace;
 use serde_json::{Value, json};
 
 use crate::busy_support::{
-    BUSY, DESCHEDULER, IDLE, KARPENTER, NOTHING, RULE, SAFE, SINCE, SOMETIME, WORKING, does, ensure_told, mark,
-    patch_metadata, record, told, worker, written,
+    ANY_TIME, BUSY, DESCHEDULER, IDLE, KARPENTER, NOTHING, RULE, SAFE, SINCE, WORKING, ensure_hints, mark,
+    patch_metadata, record, set_activity, wait_for_hints, worker, written_pods,
 };
 use crate::support::{SOON, events, test_with_belay};
 
 #[test]
-fn a_value_that_stands_in_the_pod_is_never_touched() {
+fn hint_set_on_the_pod_is_never_modified() {
     test_with_belay("in-the-pod", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let theirs = [(SAFE, "false"), (BUSY, "false"), (KARPENTER, "2h")];
@@ -25,49 +25,49 @@ fn a_value_that_stands_in_the_pod_is_never_touched() {
                 "annotations": { SAFE: "false", KARPENTER: "2h" },
             } }))
             .await?;
-        ensure_told(&pod, NOTHING, &theirs)?;
-        does(ns, "worker", "working").await?;
-        told(ns, "worker", &[(DESCHEDULER, "true"), (SINCE, SOMETIME)], &theirs).await?;
-        does(ns, "worker", "ending").await?;
-        told(ns, "worker", NOTHING, &theirs).await?;
-        ensure!(written(ns)?.len() == 2, "{:?}", written(ns)?);
+        ensure_hints(&pod, NOTHING, &theirs)?;
+        set_activity(ns, "worker", "working").await?;
+        wait_for_hints(ns, "worker", &[(DESCHEDULER, "true"), (SINCE, ANY_TIME)], &theirs).await?;
+        set_activity(ns, "worker", "ending").await?;
+        wait_for_hints(ns, "worker", NOTHING, &theirs).await?;
+        ensure!(written_pods(ns)?.len() == 2, "{:?}", written_pods(ns)?);
         Ok(())
     });
 }
 
 #[test]
-fn a_value_that_stands_in_the_template_of_a_runner_set_is_never_touched() {
+fn hint_set_in_the_runner_template_is_never_modified() {
     test_with_belay("in-the-template", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let arc = Player::start(ns).await?;
-        let set = arc.set("linux", &json!({ "metadata": { "annotations": { SAFE: "true" } } })).await?;
-        let names = arc.runners(&set, 1, SOON).await?;
+        let arc = ArcSimulator::start(ns).await?;
+        let set = arc.create_set("linux", &json!({ "metadata": { "annotations": { SAFE: "true" } } })).await?;
+        let names = arc.create_runners(&set, 1, SOON).await?;
         let name = names.first().context("no runner")?;
         let theirs = [(SAFE, "true")];
-        ensure_told(&ns.pod_info(name).await?, NOTHING, &theirs)?;
+        ensure_hints(&ns.pod_info(name).await?, NOTHING, &theirs)?;
         arc.assign(name, Listener::New).await?;
         let ours: Vec<_> = WORKING.iter().copied().filter(|(key, _)| *key != SAFE).collect();
-        told(ns, name, &ours, &theirs).await?;
+        wait_for_hints(ns, name, &ours, &theirs).await?;
         Ok(())
     });
 }
 
 #[test]
-fn a_hint_that_is_stripped_is_put_back_until_it_is_stripped_again_and_again() {
+fn removed_hint_is_restored_until_the_third_removal() {
     test_with_belay("stripped", async |ns: &Namespace| {
         ns.nodes(1).await?;
         worker(ns, "worker", "patient", "working").await?;
         for round in 1..=2 {
             ns.kubectl(["annotate", "pod", "worker", &format!("{KARPENTER}-")]).ok().await?;
-            told(ns, "worker", WORKING, &[]).await.with_context(|| format!("round {round}"))?;
+            wait_for_hints(ns, "worker", WORKING, &[]).await.with_context(|| format!("round {round}"))?;
         }
         ns.kubectl(["annotate", "pod", "worker", &format!("{KARPENTER}-")]).ok().await?;
-        conflict(ns, KARPENTER).await?;
+        wait_for_conflict(ns, KARPENTER).await?;
         let pod = ns.pod_info("worker").await?;
         let given_up = record(&pod)?.get(KARPENTER).cloned();
         ensure!(given_up == Some(None) && mark(&pod, KARPENTER).is_none(), "{:?}", record(&pod)?);
         // Belay still manages the other hints, but not the one that was removed repeatedly.
-        does(ns, "worker", "ending").await?;
+        set_activity(ns, "worker", "ending").await?;
         let expected: BTreeMap<_, _> =
             [(SAFE.to_owned(), Some("true".to_owned())), (KARPENTER.to_owned(), None)].into_iter().collect();
         ns.eventually("the other hints are updated", SOON, async || {
@@ -80,7 +80,7 @@ fn a_hint_that_is_stripped_is_put_back_until_it_is_stripped_again_and_again() {
 }
 
 #[test]
-fn all_hints_that_are_stripped_at_once_are_put_back_by_one_write() {
+fn hints_removed_together_are_restored_in_one_write() {
     test_with_belay("stripped-all", async |ns: &Namespace| {
         ns.nodes(1).await?;
         worker(ns, "worker", "patient", "working").await?;
@@ -89,48 +89,48 @@ fn all_hints_that_are_stripped_at_once_are_put_back_by_one_write() {
         let annotations = nulls(&[SAFE, KARPENTER, DESCHEDULER]);
         patch_metadata(ns, "worker", json!({ "annotations": annotations, "labels": { "belay.dev/busy": null } }))
             .await?;
-        told(ns, "worker", WORKING, &[]).await?;
-        ensure!(written(ns)? == ["worker"], "{:?}", written(ns)?);
+        wait_for_hints(ns, "worker", WORKING, &[]).await?;
+        ensure!(written_pods(ns)? == ["worker"], "{:?}", written_pods(ns)?);
         Ok(())
     });
 }
 
 #[test]
-fn a_hint_that_somebody_changes_is_theirs_from_then_on_and_an_event_says_so() {
+fn changed_hint_is_no_longer_managed_and_emits_an_event() {
     test_with_belay("changed", async |ns: &Namespace| {
         ns.nodes(1).await?;
         worker(ns, "worker", "patient", "working").await?;
         patch_metadata(ns, "worker", json!({ "annotations": { SAFE: "true" } })).await?;
-        conflict(ns, SAFE).await?;
+        wait_for_conflict(ns, SAFE).await?;
         let theirs = [(SAFE, "true")];
         let ours: Vec<_> = WORKING.iter().copied().filter(|(key, _)| *key != SAFE).collect();
-        told(ns, "worker", &ours, &theirs).await?;
-        does(ns, "worker", "ending").await?;
-        told(ns, "worker", NOTHING, &theirs).await?;
+        wait_for_hints(ns, "worker", &ours, &theirs).await?;
+        set_activity(ns, "worker", "ending").await?;
+        wait_for_hints(ns, "worker", NOTHING, &theirs).await?;
         // The hint remains the other client's, even if it has the value that Belay would write.
         patch_metadata(ns, "worker", json!({ "annotations": { SAFE: "false" } })).await?;
-        does(ns, "worker", "working").await?;
-        told(ns, "worker", &ours, &[(SAFE, "false")]).await?;
+        set_activity(ns, "worker", "working").await?;
+        wait_for_hints(ns, "worker", &ours, &[(SAFE, "false")]).await?;
         Ok(())
     });
 }
 
 #[test]
-fn a_record_that_is_no_record_makes_everything_somebody_elses() {
+fn invalid_record_makes_existing_hints_foreign() {
     test_with_belay("no-record", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        ensure_told(&worker(ns, "worker", "patient", "nothing").await?, IDLE, &[])?;
+        ensure_hints(&worker(ns, "worker", "patient", "nothing").await?, IDLE, &[])?;
         patch_metadata(ns, "worker", json!({ "annotations": { "belay.dev/managed": "{broken" } })).await?;
-        does(ns, "worker", "working").await?;
+        set_activity(ns, "worker", "working").await?;
         let theirs = [(SAFE, "true")];
         let ours: Vec<_> = WORKING.iter().copied().filter(|(key, _)| *key != SAFE).collect();
-        told(ns, "worker", &ours, &theirs).await?;
+        wait_for_hints(ns, "worker", &ours, &theirs).await?;
         Ok(())
     });
 }
 
 /// Waits for exactly one `HintConflict` Event about `key`.
-async fn conflict(ns: &Namespace, key: &str) -> anyhow::Result<()> {
+async fn wait_for_conflict(ns: &Namespace, key: &str) -> anyhow::Result<()> {
     ns.eventually("an Event reports the conflict", SOON, async || {
         let told = events(ns, "worker").await?;
         let count = told.iter().filter(|event| event.starts_with("HintConflict") && event.contains(key)).count();

@@ -9,8 +9,8 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 
 use crate::busy_support::{
-    BUSY, CAST, COST, DESCHEDULER, IDLE, KARPENTER, OCEAN, SAFE, SINCE, SOMETIME, WORKING, does, ensure_told, held_as,
-    mark, refusal, told, worker, written,
+    ANY_TIME, BUSY, CAST, COST, DESCHEDULER, IDLE, KARPENTER, OCEAN, SAFE, SINCE, WORKING, ensure_held, ensure_hints,
+    mark, set_activity, try_evict, wait_for_hints, worker, written_pods,
 };
 use crate::support::{SOON, events, test_with_belay};
 
@@ -23,14 +23,14 @@ const ALL: &[(&str, &str)] = &[
     (CAST, "true"),
     (OCEAN, "true"),
     (COST, "1048576"),
-    (SINCE, SOMETIME),
+    (SINCE, ANY_TIME),
 ];
 
 #[test]
-fn each_state_is_told_by_exactly_its_keys_and_values_with_one_write_a_change() {
+fn each_state_sets_exact_hints_with_one_write_per_change() {
     test_with_belay("states", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        ensure_told(&worker(ns, "worker", "all-hints", "nothing").await?, IDLE, &[])?;
+        ensure_hints(&worker(ns, "worker", "all-hints", "nothing").await?, IDLE, &[])?;
         let table = [
             ("working", ALL),
             ("starting", IDLE),
@@ -41,11 +41,11 @@ fn each_state_is_told_by_exactly_its_keys_and_values_with_one_write_a_change() {
             ("nothing", IDLE),
         ];
         for (count, (doing, expected)) in (1..).zip(table) {
-            does(ns, "worker", doing).await?;
-            told(ns, "worker", expected, &[]).await.with_context(|| format!("{count}: it is {doing}"))?;
+            set_activity(ns, "worker", doing).await?;
+            wait_for_hints(ns, "worker", expected, &[]).await.with_context(|| format!("{count}: it is {doing}"))?;
             // A write can be read before it is in the audit log.
             ns.eventually("the write is logged", SOON, async || {
-                let writes = written(ns)?.len();
+                let writes = written_pods(ns)?.len();
                 ensure!(writes == count, "{writes} writes for {count} changes");
                 Ok(())
             })
@@ -56,41 +56,41 @@ fn each_state_is_told_by_exactly_its_keys_and_values_with_one_write_a_change() {
 }
 
 #[test]
-fn a_pod_that_is_made_for_work_is_told_as_busy_in_its_own_create() {
+fn pod_created_busy_gets_its_hints_at_admission() {
     test_with_belay("made-busy", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        ensure_told(&worker(ns, "worker", "all-hints", "working").await?, ALL, &[])?;
+        ensure_hints(&worker(ns, "worker", "all-hints", "working").await?, ALL, &[])?;
         ns.ready("worker", SOON).await?;
         // The controller handles the marker pod later, so any write to the worker would have happened by then.
-        ensure_told(&worker(ns, "marker", "all-hints", "nothing").await?, IDLE, &[])?;
-        does(ns, "marker", "working").await?;
-        told(ns, "marker", ALL, &[]).await?;
-        ensure!(written(ns)? == ["marker"], "{:?}", written(ns)?);
+        ensure_hints(&worker(ns, "marker", "all-hints", "nothing").await?, IDLE, &[])?;
+        set_activity(ns, "marker", "working").await?;
+        wait_for_hints(ns, "marker", ALL, &[]).await?;
+        ensure!(written_pods(ns)? == ["marker"], "{:?}", written_pods(ns)?);
         Ok(())
     });
 }
 
 #[test]
-fn a_pod_is_told_as_idle_only_when_that_lasts() {
+fn idle_hints_are_written_only_after_the_debounce() {
     test_with_belay("debounce", async |ns: &Namespace| {
         ns.nodes(1).await?;
         worker(ns, "flickers", "steady", "working").await?;
         worker(ns, "marker", "all-hints", "nothing").await?;
         for round in 1..=3 {
-            does(ns, "flickers", "nothing").await?;
+            set_activity(ns, "flickers", "nothing").await?;
             // The marker's label changes later, so the controller has seen the idle pod once it updates the marker.
             for (doing, marks) in [("working", ALL), ("nothing", IDLE)] {
-                does(ns, "marker", doing).await?;
-                told(ns, "marker", marks, &[]).await?;
+                set_activity(ns, "marker", doing).await?;
+                wait_for_hints(ns, "marker", marks, &[]).await?;
             }
-            does(ns, "flickers", "working").await?;
-            let writes = written(ns)?;
+            set_activity(ns, "flickers", "working").await?;
+            let writes = written_pods(ns)?;
             ensure!(writes.iter().all(|name| name == "marker"), "round {round}: {writes:?}");
         }
         worker(ns, "rests", "patient", "working").await?;
         let idle = clock::now();
-        does(ns, "rests", "nothing").await?;
-        told(ns, "rests", IDLE, &[]).await?;
+        set_activity(ns, "rests", "nothing").await?;
+        wait_for_hints(ns, "rests", IDLE, &[]).await?;
         let took = clock::now().duration_since(idle);
         ensure!(took >= SignedDuration::from_secs(4), "hints changed after {took:#}");
         Ok(())
@@ -98,37 +98,37 @@ fn a_pod_is_told_as_idle_only_when_that_lasts() {
 }
 
 #[test]
-fn on_completion_is_told_only_after_a_minute_of_false() {
+fn on_completion_is_set_only_after_a_minute_of_false() {
     test_with_belay("on-completion", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let pod = worker(ns, "worker", "on-completion", "working").await?;
-        ensure_told(&pod, WORKING, &[])?;
+        ensure_hints(&pod, WORKING, &[])?;
         let since: Timestamp = mark(&pod, SINCE).context("no time")?.parse()?;
         let due = since + SignedDuration::from_secs(60);
         let mut later = WORKING.to_vec();
         later.iter_mut().filter(|(key, _)| *key == SAFE).for_each(|(_, value)| *value = "on-completion");
         let told_at = ns
             .eventually("the second step", Duration::from_mins(1) + SOON, async || {
-                ensure_told(&ns.pod_info("worker").await?, &later, &[])?;
+                ensure_hints(&ns.pod_info("worker").await?, &later, &[])?;
                 Ok(clock::now())
             })
             .await?;
         ensure!(told_at >= due, "set at {told_at}, though busy only since {since}");
-        does(ns, "worker", "ending").await?;
-        told(ns, "worker", IDLE, &[]).await?;
+        set_activity(ns, "worker", "ending").await?;
+        wait_for_hints(ns, "worker", IDLE, &[]).await?;
         Ok(())
     });
 }
 
 #[test]
-fn a_pod_that_is_busy_for_too_long_counts_as_idle_and_an_event_says_so_once() {
+fn pod_past_max_busy_is_treated_as_idle_with_an_event() {
     test_with_belay("too-long", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        ensure_told(&worker(ns, "hung", "soon-too-long", "working").await?, WORKING, &[])?;
+        ensure_hints(&worker(ns, "hung", "soon-too-long", "working").await?, WORKING, &[])?;
         ns.ready("hung", SOON).await?;
-        held_as(ns, "hung", "PodBusy").await?;
+        ensure_held(ns, "hung", "PodBusy").await?;
         // The busy-since annotation remains, so that the pod does not become busy again.
-        told(ns, "hung", &[(SAFE, "true"), (SINCE, SOMETIME)], &[]).await?;
+        wait_for_hints(ns, "hung", &[(SAFE, "true"), (SINCE, ANY_TIME)], &[]).await?;
         ns.eventually("an Event", SOON, async || {
             let told = events(ns, "hung").await?;
             let count = told.iter().filter(|event| event.starts_with("BusyTooLong")).count();
@@ -136,23 +136,23 @@ fn a_pod_that_is_busy_for_too_long_counts_as_idle_and_an_event_says_so_once() {
             Ok(())
         })
         .await?;
-        let passed = refusal(ns, "hung").await?;
+        let passed = try_evict(ns, "hung").await?;
         ensure!(passed.is_none(), "{passed:?}");
         Ok(())
     });
 }
 
 #[test]
-fn pods_that_no_rule_selects_are_told_nothing() {
+fn unselected_pods_get_no_hints() {
     test_with_belay("no-rule", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let pod = ns.pod(json!({ "metadata": { "name": "other", "labels": { "app": "other" } } })).await?;
-        ensure_told(&pod, &[], &[])?;
+        ensure_hints(&pod, &[], &[])?;
         worker(ns, "marker", "all-hints", "working").await?;
-        does(ns, "marker", "ending").await?;
-        told(ns, "marker", IDLE, &[]).await?;
-        ensure_told(&ns.pod_info("other").await?, &[], &[])?;
-        let passed = refusal(ns, "other").await?;
+        set_activity(ns, "marker", "ending").await?;
+        wait_for_hints(ns, "marker", IDLE, &[]).await?;
+        ensure_hints(&ns.pod_info("other").await?, &[], &[])?;
+        let passed = try_evict(ns, "other").await?;
         ensure!(passed.is_none(), "{passed:?}");
         Ok(())
     });

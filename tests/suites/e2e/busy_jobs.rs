@@ -8,8 +8,8 @@ use jiff::Timestamp;
 use serde_json::json;
 
 use crate::busy_support::{
-    COST, DOING, IDLE, KARPENTER, NOTHING, RULE, SAFE, SINCE, WORKING, does, ensure_told, held_as, mark,
-    patch_metadata, told, worker,
+    COST, DOING, IDLE, KARPENTER, NOTHING, RULE, SAFE, SINCE, WORKING, ensure_held, ensure_hints, mark, patch_metadata,
+    set_activity, wait_for_hints, worker,
 };
 use crate::support::{
     SOON, condition, events, events_with, evict, hold_in_phase, protected, protected_web, test_with_belay,
@@ -17,14 +17,14 @@ use crate::support::{
 
 /// Ends the job of a pod under the `queue` rule and starts the next job. Returns the pod with its updated hints.
 async fn next_job(ns: &Namespace, pod: &str) -> anyhow::Result<PodInfo> {
-    does(ns, pod, "nothing").await?;
-    told(ns, pod, WORKING, &[]).await?;
-    does(ns, pod, "working").await?;
-    told(ns, pod, &[WORKING, &[(COST, "1048576")]].concat(), &[]).await
+    set_activity(ns, pod, "nothing").await?;
+    wait_for_hints(ns, pod, WORKING, &[]).await?;
+    set_activity(ns, pod, "working").await?;
+    wait_for_hints(ns, pod, &[WORKING, &[(COST, "1048576")]].concat(), &[]).await
 }
 
 #[test]
-fn each_job_has_max_busy_for_itself_until_somebody_drains() {
+fn max_busy_resets_per_job_except_during_a_drain() {
     test_with_belay("jobs", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let first = mark(&worker(ns, "worker", "queue", "working").await?, SINCE);
@@ -39,7 +39,7 @@ fn each_job_has_max_busy_for_itself_until_somebody_drains() {
             .await?;
         let drain = ns.drain(&pod.node, &["--force", "--timeout=6s"]).await?.exit(SOON).await?;
         ensure!(!drain.success(), "{drain}");
-        held_as(ns, "worker", "PodBusy").await?;
+        ensure_held(ns, "worker", "PodBusy").await?;
         hold_in_phase(ns, &pod, "Active").await?;
         ensure!(mark(&next_job(ns, "worker").await?, SINCE) == next, "the deadline was extended");
         Ok(())
@@ -47,16 +47,16 @@ fn each_job_has_max_busy_for_itself_until_somebody_drains() {
 }
 
 #[test]
-fn short_jobs_outlast_max_busy_until_an_autoscaler_takes_the_node() {
+fn short_jobs_outlast_max_busy_until_the_node_is_being_removed() {
     test_with_belay("short-jobs", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let since = |pod: &PodInfo| anyhow::Ok(mark(pod, SINCE).context("it is not busy")?.parse::<Timestamp>()?);
         worker(ns, "worker", "soon-too-long", "working").await?;
-        let first = since(&told(ns, "worker", WORKING, &[]).await?)?;
+        let first = since(&wait_for_hints(ns, "worker", WORKING, &[]).await?)?;
         let works = Cell::new(true);
         // Each poll ends or starts a job.
         let turn = async || {
-            does(ns, "worker", if works.replace(!works.get()) { "nothing" } else { "working" }).await?;
+            set_activity(ns, "worker", if works.replace(!works.get()) { "nothing" } else { "working" }).await?;
             ns.pod_info("worker").await
         };
         let pod = ns.eventually("a job begins after the first one's maxBusy", SOON, async || {
@@ -65,7 +65,7 @@ fn short_jobs_outlast_max_busy_until_an_autoscaler_takes_the_node() {
             Ok(pod)
         });
         let pod = pod.await?;
-        ensure_told(&pod, WORKING, &[])?;
+        ensure_hints(&pod, WORKING, &[])?;
         let so_far = events(ns, "worker").await?;
         ensure!(!so_far.iter().any(|event| event.starts_with("BusyTooLong")), "{so_far:#?}");
 
@@ -82,18 +82,18 @@ fn short_jobs_outlast_max_busy_until_an_autoscaler_takes_the_node() {
 }
 
 #[test]
-fn a_scale_down_within_the_debounce_takes_the_worker_whose_job_has_ended() {
+fn scale_down_during_debounce_deletes_the_idle_worker() {
     test_with_belay("queue", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let web =
             ns.web("web").replicas(4).grace(1).pod_label(RULE, "queue").pod_label(DOING, "working").create().await?;
         web.available(SOON).await?;
         for pod in web.pods().await? {
-            told(ns, &pod.name, &[WORKING, &[(COST, "1048576")]].concat(), &[]).await?;
+            wait_for_hints(ns, &pod.name, &[WORKING, &[(COST, "1048576")]].concat(), &[]).await?;
         }
         let idle = web.pods().await?.pop().context("no pod")?.name;
-        does(ns, &idle, "nothing").await?;
-        told(ns, &idle, WORKING, &[]).await?;
+        set_activity(ns, &idle, "nothing").await?;
+        wait_for_hints(ns, &idle, WORKING, &[]).await?;
         web.scale(3).await?;
         ns.eventually("the busy ones are left", SOON, async || {
             let left: Vec<_> =
@@ -106,27 +106,27 @@ fn a_scale_down_within_the_debounce_takes_the_worker_whose_job_has_ended() {
 }
 
 #[test]
-fn a_pod_whose_eviction_was_held_loses_its_hints_with_its_rule() {
+fn held_pod_loses_its_hints_when_no_rule_selects_it() {
     test_with_belay("unruled", async |ns: &Namespace| {
         ns.nodes(1).await?;
         worker(ns, "worker", "steady", "working").await?;
         let pod = ns.ready("worker", SOON).await?;
-        held_as(ns, "worker", "PodBusy").await?;
+        ensure_held(ns, "worker", "PodBusy").await?;
         hold_in_phase(ns, &pod, "Active").await?;
         patch_metadata(ns, "worker", json!({ "labels": { RULE: null } })).await?;
-        told(ns, "worker", NOTHING, &[]).await.map(drop)
+        wait_for_hints(ns, "worker", NOTHING, &[]).await.map(drop)
     });
 }
 
 #[test]
-fn pods_that_have_ended_are_not_listed_as_busy() {
+fn finished_pods_are_not_labeled_busy() {
     test_with_belay("ended", async |ns: &Namespace| {
         ns.nodes(1).await?;
         for (name, exit_code) in [("succeeds", 0), ("fails", 1)] {
             worker(ns, name, "steady", "working").await?;
             ns.ready(name, SOON).await?;
             ns.cluster().finish_pod(ns.name(), name, exit_code)?;
-            told(ns, name, IDLE, &[]).await?;
+            wait_for_hints(ns, name, IDLE, &[]).await?;
         }
         ensure!(ns.pods("belay.dev/busy=true").await?.is_empty(), "some are");
         Ok(())
@@ -134,7 +134,7 @@ fn pods_that_have_ended_are_not_listed_as_busy() {
 }
 
 #[test]
-fn a_hint_that_stands_in_a_template_is_counted_and_told_once() {
+fn hint_in_a_pod_template_is_counted_and_reported_once() {
     test_with_belay("templated", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let belay = ns.cluster().belay_with(crate::busy_support::values()?).await?;
@@ -143,7 +143,7 @@ fn a_hint_that_stands_in_a_template_is_counted_and_told_once() {
             web.scale(replicas).await?;
             ns.eventually(&format!("{replicas} pods are counted"), SOON, async || {
                 let counted =
-                    belay.counted(&belay.controller_pods().await?, "belay_foreign_hints", "rule=\"steady\"").await?;
+                    belay.metric_sum(&belay.controller_pods().await?, "belay_foreign_hints", "rule=\"steady\"").await?;
                 let events = ["get", "events", "--namespace=belay-system", "--field-selector=reason=HintNotManaged"];
                 let events = ns.cluster().kubectl(events).ok().await?;
                 let told = events.matches(&format!("Busy rule steady cannot manage {SAFE}")).count();
@@ -157,7 +157,7 @@ fn a_hint_that_stands_in_a_template_is_counted_and_told_once() {
 }
 
 #[test]
-fn a_namespace_that_takes_itself_out_has_no_hints_and_no_holds_until_it_is_back() {
+fn ignored_namespace_has_no_hints_or_holds() {
     test_with_belay("ignored", async |ns: &Namespace| {
         ns.nodes(2).await?;
         let (_, victim) = protected_web(ns.web("web"), "trigger: OnDoom").await?;
@@ -165,14 +165,14 @@ fn a_namespace_that_takes_itself_out_has_no_hints_and_no_holds_until_it_is_back(
         ns.ready("worker", SOON).await?;
         let label = async |label: &str| ns.kubectl(["label", "namespace", ns.name(), label]).ok().await;
         label("belay.dev/ignore=true").await?;
-        told(ns, "worker", NOTHING, &[]).await?;
+        wait_for_hints(ns, "worker", NOTHING, &[]).await?;
         condition(ns, "web", "Protected", "False", "NamespaceExcluded").await?;
         let explain =
-            Belay::of(ns.cluster()).run(["explain", "pod", &victim.name, "-n", ns.name()]).await?.ok().await?;
+            Belay::in_cluster(ns.cluster()).run(["explain", "pod", &victim.name, "-n", ns.name()]).await?.ok().await?;
         ensure!(explain.contains("allowed (ExcludedNamespace)"), "{explain}");
         ensure!(evict(ns, &victim.name).await?.is_none(), "it is held");
         label("belay.dev/ignore-").await?;
-        told(ns, "worker", WORKING, &[]).await?;
+        wait_for_hints(ns, "worker", WORKING, &[]).await?;
         protected(ns, "web").await
     });
 }

@@ -15,8 +15,8 @@ use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 
 use crate::busy_support::{
-    BUSY, DESCHEDULER, IDLE, KARPENTER, NOTHING, SAFE, SINCE, SOMETIME, WORKING, ensure_told, held_as, patch_metadata,
-    record, refusal, told, written,
+    ANY_TIME, BUSY, DESCHEDULER, IDLE, KARPENTER, NOTHING, SAFE, SINCE, WORKING, ensure_held, ensure_hints,
+    patch_metadata, record, try_evict, wait_for_hints, written_pods,
 };
 use crate::support::{SOON, test_with_belay};
 
@@ -24,7 +24,7 @@ use crate::support::{SOON, test_with_belay};
 const ARGO: &str = include_str!("../../fixtures/crds/argoproj.io.yaml");
 
 /// The hints of a busy pod whose own controller has already set `safe-to-evict`.
-const ALL_BUT_SAFE: &[(&str, &str)] = &[(KARPENTER, "true"), (DESCHEDULER, "true"), (BUSY, "true"), (SINCE, SOMETIME)];
+const ALL_BUT_SAFE: &[(&str, &str)] = &[(KARPENTER, "true"), (DESCHEDULER, "true"), (BUSY, "true"), (SINCE, ANY_TIME)];
 
 /// Objects of a custom resource.
 struct Custom {
@@ -33,7 +33,7 @@ struct Custom {
 }
 
 impl Custom {
-    fn of(ns: &Namespace, group: &str, version: &str, kind: &str) -> Self {
+    fn new(ns: &Namespace, group: &str, version: &str, kind: &str) -> Self {
         let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind));
         Self { api: ns.custom(&resource), resource }
     }
@@ -61,30 +61,33 @@ impl Custom {
     }
 }
 
-async fn passes(ns: &Namespace, pod: &str) -> anyhow::Result<()> {
-    let refused = refusal(ns, pod).await?;
+async fn ensure_eviction_allowed(ns: &Namespace, pod: &str) -> anyhow::Result<()> {
+    let refused = try_evict(ns, pod).await?;
     ensure!(refused.is_none(), "{refused:?}");
     Ok(())
 }
 
 /// Waits until a finished pod has no busy hints and its eviction is allowed.
-async fn ended_passes(ns: &Namespace, pod: &PodInfo, phase: &str) -> anyhow::Result<()> {
+async fn ensure_finished_pod_evicts(ns: &Namespace, pod: &PodInfo, phase: &str) -> anyhow::Result<()> {
     ns.eventually("the pod has ended", SOON, async || {
         let now = ns.pod_info(&pod.name).await?.pod.status.and_then(|status| status.phase);
         ensure!(now.as_deref() == Some(phase), "it is {now:?}");
         let ours = record(&ns.pod_info(&pod.name).await?)?;
-        ensure!(ours.iter().all(|(key, value)| key == SAFE && value.as_deref() == Some("true")), "the record is {ours:?}");
+        ensure!(
+            ours.iter().all(|(key, value)| key == SAFE && value.as_deref() == Some("true")),
+            "the record is {ours:?}"
+        );
         Ok(())
     })
     .await?;
-    ns.eventually("the eviction is allowed", SOON, async || passes(ns, &pod.name).await).await
+    ns.eventually("the eviction is allowed", SOON, async || ensure_eviction_allowed(ns, &pod.name).await).await
 }
 
 #[test]
 fn a_game_server_is_busy_while_it_is_allocated_or_reserved() {
     test_with_belay("agones", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let servers = Custom::of(ns, "agones.dev", "v1", "GameServer");
+        let servers = Custom::new(ns, "agones.dev", "v1", "GameServer");
         let container = json!({ "name": "game", "image": IDLE_IMAGE });
         let spec = json!({
             "container": "game", "eviction": { "safe": "OnUpgrade" }, "scheduling": "Packed",
@@ -108,7 +111,7 @@ fn a_game_server_is_busy_while_it_is_allocated_or_reserved() {
                 "spec": { "restartPolicy": "Never", "containers": [container] },
             }))
             .await?;
-        ensure_told(&pod, NOTHING, &theirs)?;
+        ensure_hints(&pod, NOTHING, &theirs)?;
         ns.ready("arena", SOON).await?;
         for (state, expected) in [
             ("Ready", NOTHING),
@@ -119,13 +122,13 @@ fn a_game_server_is_busy_while_it_is_allocated_or_reserved() {
             ("Ready", NOTHING),
         ] {
             servers.patch("arena", json!({ "status": { "state": state } })).await?;
-            told(ns, "arena", expected, &theirs).await.with_context(|| state.to_owned())?;
+            wait_for_hints(ns, "arena", expected, &theirs).await.with_context(|| state.to_owned())?;
             if expected == ALL_BUT_SAFE {
-                held_as(ns, "arena", "PodBusy").await?;
+                ensure_held(ns, "arena", "PodBusy").await?;
             }
         }
-        ensure!(written(ns)?.len() == 4, "{:?}", written(ns)?);
-        passes(ns, "arena").await
+        ensure!(written_pods(ns)?.len() == 4, "{:?}", written_pods(ns)?);
+        ensure_eviction_allowed(ns, "arena").await
     });
 }
 
@@ -133,7 +136,7 @@ fn a_game_server_is_busy_while_it_is_allocated_or_reserved() {
 fn a_task_run_is_busy_until_it_has_succeeded_or_failed() {
     test_with_belay("tekton", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let runs = Custom::of(ns, "tekton.dev", "v1", "TaskRun");
+        let runs = Custom::new(ns, "tekton.dev", "v1", "TaskRun");
         for (name, outcome) in [("good", "True"), ("bad", "False")] {
             let owner = runs.create(name, json!({ "spec": { "taskRef": { "name": "build" } } })).await?;
             let pod = format!("{name}-pod");
@@ -158,15 +161,15 @@ fn a_task_run_is_busy_until_it_has_succeeded_or_failed() {
             ns.ready(&pod, SOON).await?;
             let running = json!({ "type": "Succeeded", "status": "Unknown", "reason": "Running" });
             runs.patch_status(name, json!({ "podName": pod, "conditions": [running] })).await?;
-            told(ns, &pod, WORKING, &[]).await?;
-            held_as(ns, &pod, "PodBusy").await?;
+            wait_for_hints(ns, &pod, WORKING, &[]).await?;
+            ensure_held(ns, &pod, "PodBusy").await?;
             // The step has ended; the sidecar runs on until Tekton stops it.
             ns.cluster().node_agent().finish(ns.name(), &pod, Some("step-build"), 0)?;
             let over = json!({ "type": "Succeeded", "status": outcome, "reason": "Over" });
             runs.patch_status(name, json!({ "podName": pod, "conditions": [over] })).await?;
-            told(ns, &pod, IDLE, &[]).await?;
+            wait_for_hints(ns, &pod, IDLE, &[]).await?;
             ensure!(!ns.pod_info(&pod).await?.terminating && !made.terminating);
-            passes(ns, &pod).await?;
+            ensure_eviction_allowed(ns, &pod).await?;
         }
         Ok(())
     });
@@ -176,8 +179,8 @@ fn a_task_run_is_busy_until_it_has_succeeded_or_failed() {
 fn a_pod_of_a_workflow_is_busy_until_it_is_marked_as_completed() {
     test_with_belay("argo", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        ns.cluster().crds(ARGO).await?;
-        let workflows = Custom::of(ns, "argoproj.io", "v1alpha1", "Workflow");
+        ns.cluster().install_crds(ARGO).await?;
+        let workflows = Custom::new(ns, "argoproj.io", "v1alpha1", "Workflow");
         let owner = workflows.create("release", json!({ "spec": { "entrypoint": "main" } })).await?;
         let pod = ns
             .pod(json!({
@@ -197,13 +200,13 @@ fn a_pod_of_a_workflow_is_busy_until_it_is_marked_as_completed() {
                 },
             }))
             .await?;
-        ensure_told(&pod, WORKING, &[])?;
+        ensure_hints(&pod, WORKING, &[])?;
         ns.ready(&pod.name, SOON).await?;
-        held_as(ns, &pod.name, "PodBusy").await?;
+        ensure_held(ns, &pod.name, "PodBusy").await?;
         patch_metadata(ns, &pod.name, json!({ "labels": { "workflows.argoproj.io/completed": "true" } })).await?;
-        told(ns, &pod.name, IDLE, &[]).await?;
-        ensure!(written(ns)?.len() == 1, "{:?}", written(ns)?);
-        passes(ns, &pod.name).await
+        wait_for_hints(ns, &pod.name, IDLE, &[]).await?;
+        ensure!(written_pods(ns)?.len() == 1, "{:?}", written_pods(ns)?);
+        ensure_eviction_allowed(ns, &pod.name).await
     });
 }
 
@@ -231,11 +234,11 @@ fn a_job_pod_of_gitlab_runner_is_busy_until_it_ends() {
                 },
             }))
             .await?;
-        ensure_told(&pod, WORKING, &[])?;
+        ensure_hints(&pod, WORKING, &[])?;
         let pod = ns.ready(&pod.name, SOON).await?;
-        held_as(ns, &pod.name, "PodBusy").await?;
+        ensure_held(ns, &pod.name, "PodBusy").await?;
         ns.cluster().finish_pod(ns.name(), &pod.name, 0)?;
-        ended_passes(ns, &pod, "Succeeded").await
+        ensure_finished_pod_evicts(ns, &pod, "Succeeded").await
     });
 }
 
@@ -265,11 +268,13 @@ fn a_job_pod_of_buildkite_is_busy_until_it_ends() {
             })
             .await?;
         // Buildkite sets safe-to-evict itself.
-        ensure_told(&pod, ALL_BUT_SAFE, &[(SAFE, "false")])?;
-        held_as(ns, &pod.name, "PodBusy").await?;
-        ns.throughout("it is held", Duration::from_secs(1), async || held_as(ns, &pod.name, "PodBusy").await.map(drop))
-            .await?;
+        ensure_hints(&pod, ALL_BUT_SAFE, &[(SAFE, "false")])?;
+        ensure_held(ns, &pod.name, "PodBusy").await?;
+        ns.throughout("it is held", Duration::from_secs(1), async || {
+            ensure_held(ns, &pod.name, "PodBusy").await.map(drop)
+        })
+        .await?;
         ns.cluster().finish_pod(ns.name(), &pod.name, 0)?;
-        ended_passes(ns, &pod, "Succeeded").await
+        ensure_finished_pod_evicts(ns, &pod, "Succeeded").await
     });
 }

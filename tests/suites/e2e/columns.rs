@@ -15,7 +15,7 @@ const LONGEST_REASON: usize = 24;
 const NAMESPACE_COLUMN: usize = "NAMESPACE".len() + 3;
 
 #[test]
-fn a_hold_of_a_pod_with_a_long_name_fits_a_terminal() {
+fn hold_with_a_long_pod_name_fits_a_terminal() {
     test_with_belay("columns", async |ns: &Namespace| {
         ns.nodes(2).await?;
         // With the ReplicaSet and pod suffixes, the name has about 30 characters.
@@ -46,7 +46,7 @@ fn a_hold_of_a_pod_with_a_long_name_fits_a_terminal() {
 }
 
 #[test]
-fn a_policys_target_is_shown_however_it_is_named() {
+fn policy_target_column_shows_names_and_selectors() {
     test_with_belay("targets", async |ns: &Namespace| {
         let policy = |name: &str, target: &str| {
             format!(

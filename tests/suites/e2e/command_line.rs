@@ -20,7 +20,7 @@ struct Plugin<'a> {
 
 impl<'a> Plugin<'a> {
     async fn install(ns: &'a Namespace) -> anyhow::Result<Self> {
-        let folder = ns.cluster().control_plane().folder().join(format!("plugin-{}", ns.name()));
+        let folder = ns.cluster().control_plane().work_dir().join(format!("plugin-{}", ns.name()));
         std::fs::create_dir_all(&folder)?;
         let program = ns.cluster().belay().await?.program().await?;
         for name in ["kubectl-belay", "kubectl_complete-belay"] {
@@ -57,7 +57,7 @@ async fn pod(ns: &Namespace) -> anyhow::Result<()> {
 }
 
 #[test]
-fn kubectl_runs_the_program_as_its_plugin_and_its_flags_mean_there_what_they_mean_to_kubectl() {
+fn kubectl_plugin_accepts_kubectl_flags() {
     test_with_belay("plugin", async |ns: &Namespace| {
         pod(ns).await?;
         let plugin = Plugin::install(ns).await?;
@@ -100,7 +100,7 @@ fn kubectl_runs_the_program_as_its_plugin_and_its_flags_mean_there_what_they_mea
 }
 
 #[test]
-fn an_explanation_fits_the_terminal_in_colour_and_in_a_pipe_it_is_plain_rows() {
+fn explain_is_wrapped_and_colored_only_on_a_terminal() {
     test_with_belay("terminal", async |ns: &Namespace| {
         ns.nodes(1).await?;
         worker(ns, "worker", "patient", "working").await?;
@@ -130,11 +130,11 @@ fn an_explanation_fits_the_terminal_in_colour_and_in_a_pipe_it_is_plain_rows() {
 }
 
 #[test]
-fn every_command_ends_with_the_code_that_is_documented() {
+fn commands_exit_with_their_documented_codes() {
     test_with_belay("codes", async |ns: &Namespace| {
         pod(ns).await?;
         let belay = ns.cluster().belay().await?;
-        let folder = ns.cluster().control_plane().folder();
+        let folder = ns.cluster().control_plane().work_dir();
         let file = |name: &str, text: &str| -> anyhow::Result<String> {
             let file = folder.join(name);
             std::fs::write(&file, text)?;

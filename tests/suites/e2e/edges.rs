@@ -11,12 +11,12 @@ use kube::api::PostParams;
 use serde_json::{Value, json};
 
 use crate::support::{
-    SOON, condition, events, events_with, evict, evict_until_it_passes, hold_in_phase, holds, policy, protected,
+    SOON, condition, events, events_with, evict, evict_until_allowed, hold_in_phase, holds, policy, protected,
     protected_web, restarts, test_with_belay,
 };
 
 #[test]
-fn a_victim_is_released_at_its_deadline_and_stays_released() {
+fn hold_is_released_at_its_deadline_and_stays_released() {
     test_with_belay("deadline", async |ns: &Namespace| {
         // The only node is drained, so no replacement can start. The PodDisruptionBudget denies after the release.
         ns.nodes(1).await?;
@@ -57,7 +57,7 @@ fn a_victim_is_released_at_its_deadline_and_stays_released() {
 }
 
 #[test]
-fn a_failed_handover_is_rolled_back_where_the_policy_says_so() {
+fn failed_handover_is_rolled_back_with_on_failure_roll_back() {
     test_with_belay("roll-back", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let (web, victim) = protected_web(ns.web("web"), "readinessDeadlineSeconds: 8\nonFailure: RollBack").await?;
@@ -67,7 +67,7 @@ fn a_failed_handover_is_rolled_back_where_the_policy_says_so() {
         ensure!(hold["status"]["outcome"] == "Expired", "{hold}");
         ensure!(hold["status"]["message"].as_str().unwrap_or_default().contains("restart was rolled back"), "{hold}");
         ns.eventually("the template is as it was, and its pod still serves", SOON, async || {
-            ensure!(slot(ns, "web").await?.is_null(), "the restart annotation remains");
+            ensure!(restart_annotation(ns, "web").await?.is_null(), "the restart annotation remains");
             let pod = web.only_pod().await?;
             ensure!(pod.uid == victim.uid, "{} took over", pod.name);
             Ok(())
@@ -79,13 +79,13 @@ fn a_failed_handover_is_rolled_back_where_the_policy_says_so() {
 }
 
 /// Returns the pod template annotation that Belay uses to restart a Deployment.
-async fn slot(ns: &Namespace, deployment: &str) -> anyhow::Result<Value> {
+async fn restart_annotation(ns: &Namespace, deployment: &str) -> anyhow::Result<Value> {
     let deployment = ns.get("deployment", deployment).await?;
     Ok(deployment["spec"]["template"]["metadata"]["annotations"]["belay.dev/restart"].clone())
 }
 
 #[test]
-fn a_dry_run_ends_changes_nothing_and_says_what_would_happen() {
+fn dry_run_drain_reports_the_hold_and_changes_nothing() {
     test_with_belay("dry-run", async |ns: &Namespace| {
         ns.nodes(2).await?;
         let (web, victim) = protected_web(ns.web("web"), "").await?;
@@ -104,12 +104,12 @@ fn a_dry_run_ends_changes_nothing_and_says_what_would_happen() {
 }
 
 #[test]
-fn a_release_under_way_is_the_handover_of_its_old_pod() {
+fn rollout_in_progress_hands_over_its_old_pod() {
     test_with_belay("mid-release-old", async |ns: &Namespace| {
         ns.nodes(2).await?;
         let (web, victim) = protected_web(ns.web("web").pre_stop(3), "").await?;
         let load = ns.load("web", 50).await?;
-        load.ok(10, SOON).await?;
+        load.wait_for_successes(10, SOON).await?;
         // Start a rollout that is still in progress when kubectl requests the eviction.
         let annotations = json!({ READY_AFTER: "15s" });
         web.patch(json!({ "spec": { "template": { "metadata": { "annotations": annotations } } } })).await?;
@@ -123,7 +123,7 @@ fn a_release_under_way_is_the_handover_of_its_old_pod() {
         let hold = hold_in_phase(ns, &victim, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
         ensure!(restarts(ns, "web").await? == 0, "Belay restarted during the rollout");
-        ensure!(slot(ns, "web").await?.is_null());
+        ensure!(restart_annotation(ns, "web").await?.is_null());
         let served = load.stop().await;
         ensure!(served.failed() == 0, "{served}");
         Ok(())
@@ -131,11 +131,11 @@ fn a_release_under_way_is_the_handover_of_its_old_pod() {
 }
 
 #[test]
-fn a_release_under_way_comes_to_rest_before_its_new_pod_is_handed_over() {
+fn rollout_completes_before_its_new_pod_is_handed_over() {
     test_with_belay("mid-release-new", async |ns: &Namespace| {
         ns.nodes(3).await?;
         let (web, old) = protected_web(ns.web("web").min_ready_seconds(10), "").await?;
-        web.release("2").await?;
+        web.roll_out("2").await?;
         let victim = ns
             .eventually("the new pod is ready and not yet available", SOON, async || {
                 let pods = web.pods().await?;
@@ -148,17 +148,17 @@ fn a_release_under_way_comes_to_rest_before_its_new_pod_is_handed_over() {
             Ok(())
         })
         .await?;
-        evict_until_it_passes(ns, &victim).await?;
+        evict_until_allowed(ns, &victim).await?;
         let hold = hold_in_phase(ns, &victim, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
         ensure!(restarts(ns, "web").await? == 1);
-        ensure!(slot(ns, "web").await? == "a");
+        ensure!(restart_annotation(ns, "web").await? == "a");
         Ok(())
     });
 }
 
 #[test]
-fn a_paused_deployment_is_let_go_with_a_word() {
+fn paused_deployment_is_evicted_with_a_warning() {
     test_with_belay("paused", async |ns: &Namespace| {
         ns.nodes(2).await?;
         let web = ns.web("web").create().await?;
@@ -177,7 +177,7 @@ fn a_paused_deployment_is_let_go_with_a_word() {
 }
 
 #[test]
-fn a_policy_on_three_replicas_says_that_it_protects_nothing() {
+fn restart_policy_on_three_replicas_reports_not_protected() {
     test_with_belay("three", async |ns: &Namespace| {
         ns.nodes(2).await?;
         let web = ns.web("web").replicas(3).create().await?;
@@ -198,7 +198,7 @@ fn a_policy_on_three_replicas_says_that_it_protects_nothing() {
 }
 
 #[test]
-fn a_pod_that_took_its_victims_name_is_another_pod() {
+fn pod_that_reuses_a_held_pods_name_is_not_held() {
     test_with_belay("same-name", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let (_, victim) = protected_web(ns.web("web"), "").await?;
@@ -225,7 +225,7 @@ fn a_pod_that_took_its_victims_name_is_another_pod() {
         })
         .await?;
         // The new pod only shares the held pod's name.
-        evict_until_it_passes(ns, &victim).await?;
+        evict_until_allowed(ns, &victim).await?;
         let hold = hold_in_phase(ns, &victim, "Released").await;
         let hold = match hold {
             Ok(hold) => hold,
@@ -238,7 +238,7 @@ fn a_pod_that_took_its_victims_name_is_another_pod() {
 }
 
 #[test]
-fn an_invalid_policy_says_so() {
+fn invalid_policy_is_rejected_or_reported_in_status() {
     test_with_belay("invalid", async |ns: &Namespace| {
         let refused = |spec: &str| {
             let yaml =
@@ -250,11 +250,7 @@ fn an_invalid_policy_says_so() {
             ("another group", "{targetRef: {apiVersion: batch/v1, name: a}}", "must be apps/v1"),
             ("no target", "{}", "exactly one of targetRef"),
             ("an empty selector", "{selector: {}}", "selector must not be empty"),
-            (
-                "a zero deadline",
-                "{targetRef: {name: a}, readinessDeadlineSeconds: 0}",
-                "readinessDeadlineSeconds",
-            ),
+            ("a zero deadline", "{targetRef: {name: a}, readinessDeadlineSeconds: 0}", "readinessDeadlineSeconds"),
             ("a mode that does not exist", "{targetRef: {name: a}, handover: Move}", "Unsupported value"),
             ("a typo", "{targetRef: {name: a}, onFailed: Release}", "unknown field"),
         ];
@@ -280,17 +276,17 @@ fn an_invalid_policy_says_so() {
 }
 
 #[test]
-fn a_restart_that_no_node_takes_is_withdrawn_and_blocks_no_release() {
+fn unschedulable_restart_is_rolled_back_and_blocks_no_rollout() {
     test_with_belay("one-node", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let (web, victim) = protected_web(ns.web("web"), "readinessDeadlineSeconds: 8").await?;
         ns.cordon(&victim.node).await?;
         ensure!(evict(ns, &victim.name).await?.is_some(), "the pod was not held");
-        evict_until_it_passes(ns, &victim).await?;
+        evict_until_allowed(ns, &victim).await?;
         events_with(ns, "web", &["HandoverRolledBack"]).await?;
         ns.uncordon(&victim.node).await?;
         ns.eventually("the restart is rolled back and the Deployment is available", SOON, async || {
-            ensure!(slot(ns, "web").await?.is_null(), "the restart annotation remains");
+            ensure!(restart_annotation(ns, "web").await?.is_null(), "the restart annotation remains");
             let pod = web.only_pod().await?;
             ensure!(pod.uid != victim.uid && web.pods().await?.len() == 1, "{} serves", pod.name);
             Ok(())
@@ -299,7 +295,7 @@ fn a_restart_that_no_node_takes_is_withdrawn_and_blocks_no_release() {
         let hold = hold_in_phase(ns, &victim, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "Expired", "{hold}");
         ensure!(hold["status"]["message"].as_str().unwrap_or_default().contains("rolling back the restart"), "{hold}");
-        web.release("2").await?;
+        web.roll_out("2").await?;
         web.available(SOON).await?;
         ensure!(restarts(ns, "web").await? == 1);
         Ok(())
@@ -307,11 +303,11 @@ fn a_restart_that_no_node_takes_is_withdrawn_and_blocks_no_release() {
 }
 
 #[test]
-fn a_replacement_takes_its_victims_node_where_that_is_open_and_the_only_one() {
+fn replacement_uses_the_same_node_if_no_other_exists() {
     test_with_belay("same-node", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let (_, victim) = protected_web(ns.web("web"), "").await?;
-        evict_until_it_passes(ns, &victim).await?;
+        evict_until_allowed(ns, &victim).await?;
         let hold = hold_in_phase(ns, &victim, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
         Ok(())

@@ -8,17 +8,17 @@ use jiff::SignedDuration;
 use serde_json::json;
 
 use crate::support::{
-    SOON, asked_to_go, events_with, evict, evict_until_it_passes, hold_in_phase, holds, policy, protected,
+    SOON, deletion_requested_at, events_with, evict, evict_until_allowed, hold_in_phase, holds, policy, protected,
     protected_web, ready_since, restarts, test_with_belay,
 };
 
 #[test]
-fn a_drain_is_held_until_the_replacement_serves_and_no_request_fails() {
+fn drain_waits_for_the_replacement_and_no_request_fails() {
     test_with_belay("rolling", async |ns: &Namespace| {
         ns.nodes(2).await?;
         let (web, victim) = protected_web(ns.web("web").ready_after(Duration::from_secs(3)).pre_stop(3), "").await?;
         let load = ns.load("web", 50).await?;
-        load.ok(20, SOON).await?;
+        load.wait_for_successes(20, SOON).await?;
 
         let drain = ns.drain(&victim.node, &["--timeout=120s"]).await?;
         let refusal = drain.line("admission webhook", SOON).await?;
@@ -79,7 +79,8 @@ fn a_replacement_counts_only_after_min_ready_seconds() {
         let exit = drain.exit(SOON).await?;
         ensure!(exit.success() && exit.text().contains("is not available yet (minReadySeconds: 12)"), "{exit}");
 
-        let asked = asked_to_go(&leaving.context("the victim never left")?.pod).context("the victim never left")?;
+        let asked =
+            deletion_requested_at(&leaving.context("the victim never left")?.pod).context("the victim never left")?;
         let ready = ready_since(&web.only_pod().await?.pod).context("the replacement is not ready")?;
         let served = asked.duration_since(ready);
         ensure!(
@@ -107,12 +108,12 @@ fn a_workload_opts_in_by_its_annotation_alone() {
 }
 
 #[test]
-fn two_drains_at_once_need_one_restart() {
+fn concurrent_drains_cause_one_restart() {
     test_with_belay("two-drains", async |ns: &Namespace| {
         ns.nodes(2).await?;
         let (_, victim) = protected_web(ns.web("web").ready_after(Duration::from_secs(2)).pre_stop(3), "").await?;
         let load = ns.load("web", 50).await?;
-        load.ok(20, SOON).await?;
+        load.wait_for_successes(20, SOON).await?;
         let first = ns.drain(&victim.node, &["--timeout=120s"]).await?;
         let second = ns.drain(&victim.node, &["--timeout=120s"]).await?;
         for exit in [first.exit(SOON).await?, second.exit(SOON).await?] {
@@ -127,7 +128,7 @@ fn two_drains_at_once_need_one_restart() {
 }
 
 #[test]
-fn all_workloads_of_a_node_are_handed_over_at_once_each_with_one_restart() {
+fn workloads_on_a_node_are_handed_over_concurrently() {
     test_with_belay("several", async |ns: &Namespace| {
         let nodes = ns.nodes(1).await?;
         let names = ["red", "green", "blue"];
@@ -164,7 +165,7 @@ fn twenty_handovers_leave_one_replica_set() {
         protected(ns, "web").await?;
         for round in 1..=20 {
             let victim = web.only_pod().await?;
-            evict_until_it_passes(ns, &victim).await?;
+            evict_until_allowed(ns, &victim).await?;
             ns.eventually(&format!("handover {round} is over"), SOON, async || {
                 let pod = web.only_pod().await?;
                 ensure!(pod.uid != victim.uid && web.pods().await?.len() == 1);
@@ -184,7 +185,7 @@ fn twenty_handovers_leave_one_replica_set() {
 }
 
 #[test]
-fn a_replacement_is_kept_off_its_victims_node_though_that_stays_open() {
+fn replacement_avoids_the_uncordoned_node_of_the_held_pod() {
     test_with_belay("uncordoned", async |ns: &Namespace| {
         let nodes = ns.nodes(1).await?;
         let home = nodes.first().cloned().context("no node")?;
@@ -205,7 +206,7 @@ fn a_replacement_is_kept_off_its_victims_node_though_that_stays_open() {
         ns.apply(&policy("web", "")).await?;
         protected(ns, "web").await?;
         let victim = web.only_pod().await?;
-        evict_until_it_passes(ns, &victim).await?;
+        evict_until_allowed(ns, &victim).await?;
         let replacement = ns.eventually("the replacement is alone", SOON, async || {
             let pod = web.only_pod().await?;
             ensure!(pod.uid != victim.uid);
@@ -222,7 +223,7 @@ fn nothing_is_written_while_nothing_changes() {
     test_with_belay("quiet", async |ns: &Namespace| {
         ns.nodes(2).await?;
         let (_, victim) = protected_web(ns.web("web"), "").await?;
-        evict_until_it_passes(ns, &victim).await?;
+        evict_until_allowed(ns, &victim).await?;
         hold_in_phase(ns, &victim, "Completed").await?;
         ns.eventually("the policy reports the handover", SOON, async || {
             let policy = ns.get("handoverpolicies.belay.dev", "web").await?;
@@ -247,7 +248,7 @@ fn nothing_is_written_while_nothing_changes() {
 }
 
 #[test]
-fn an_eviction_of_a_pod_of_no_concern_passes_at_once() {
+fn unprotected_pod_is_evicted_immediately() {
     test_with_belay("unprotected", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let web = ns.web("web").create().await?;
@@ -260,7 +261,7 @@ fn an_eviction_of_a_pod_of_no_concern_passes_at_once() {
 }
 
 #[test]
-fn an_ignored_evictor_passes_where_others_are_held() {
+fn ignored_eviction_client_is_not_held() {
     test_with_belay("ignored", async |ns: &Namespace| {
         ns.nodes(2).await?;
         let (_, pod) =
@@ -274,11 +275,11 @@ fn an_ignored_evictor_passes_where_others_are_held() {
 }
 
 #[test]
-fn the_template_is_patched_under_the_field_manager_of_the_policy() {
+fn restart_uses_the_policys_field_manager() {
     test_with_belay("manager", async |ns: &Namespace| {
         ns.nodes(2).await?;
         let (web, victim) = protected_web(ns.web("web"), "fieldManager: flux-client-side-apply").await?;
-        evict_until_it_passes(ns, &victim).await?;
+        evict_until_allowed(ns, &victim).await?;
         let fields = web.deployment().await?.metadata.managed_fields.unwrap_or_default();
         let managers: Vec<_> = fields
             .iter()

@@ -6,20 +6,21 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use belay_e2e::admission::Webhook;
 use belay_e2e::karpenter::{Karpenter, Pool};
-use belay_e2e::world::{Belay, Namespace, USERS, test_on};
+use belay_e2e::world::{BELAY_USER_PREFIX, Belay, Namespace, test_on};
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::execute::stage::{
-    ensure_nothing_is_left, install, kill_the_leader, launching, open, singleton, start_node, start_nodes, status, told,
+    ensure_nothing_is_left, install, kill_the_leader, open, plan_event_notes, singleton, start_node, start_nodes,
+    status, wait_for_launching,
 };
 use crate::karpenter::scene::{PATIENCE, cluster};
 
 /// The description of a write that is blocked in admission, and the sender that allows it.
-type Asked = (String, oneshot::Sender<()>);
+type PendingWrite = (String, oneshot::Sender<()>);
 
 /// How often to check for a starting node or for completion while there are no writes.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The expected writes, in order. The first command is canceled after the step before its replacement is created,
 /// because the next leader cannot know whether the NodeClaim was requested.
@@ -39,7 +40,7 @@ const WRITES: [&str; 12] = [
 ];
 
 /// Describes a write. Returns `None` if the write is not part of a command, or does not change the step.
-fn in_words(request: &Value) -> Option<String> {
+fn describe_write(request: &Value) -> Option<String> {
     let (old, new) = (&request["oldObject"], &request["object"]);
     let step = |plan: &Value| plan["status"]["execution"]["step"].as_str().unwrap_or("none").to_owned();
     let is_tainted = |node: &Value| node["spec"]["taints"].to_string().contains("belay.dev/consolidating");
@@ -53,7 +54,7 @@ fn in_words(request: &Value) -> Option<String> {
 }
 
 /// Installs a webhook that blocks each write of a command until the test allows it.
-async fn intercept(ns: &Namespace) -> anyhow::Result<(Webhook, mpsc::UnboundedReceiver<Asked>)> {
+async fn intercept(ns: &Namespace) -> anyhow::Result<(Webhook, mpsc::UnboundedReceiver<PendingWrite>)> {
     let (sender, asked) = mpsc::unbounded_channel();
     let refusal = move |request: Value| {
         let sender = sender.clone();
@@ -62,14 +63,14 @@ async fn intercept(ns: &Namespace) -> anyhow::Result<(Webhook, mpsc::UnboundedRe
                 return Some(json!({"code": 400, "message": "intercepted"}));
             }
             let (allow, allowed) = oneshot::channel();
-            sender.send((in_words(&request)?, allow)).ok()?;
+            sender.send((describe_write(&request)?, allow)).ok()?;
             allowed.await.err().map(|_| json!({"code": 503, "message": "the client was killed"}))
         }
     };
     let webhook = Webhook::serve(ns, "writes", refusal).await?;
     let rule = json!({"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"],
         "resources": ["nodes", "nodeclaims", "consolidationplans/status"]});
-    let of_belay = format!("request.userInfo.username.startsWith('{USERS}') || request.dryRun");
+    let of_belay = format!("request.userInfo.username.startsWith('{BELAY_USER_PREFIX}') || request.dryRun");
     let configuration = json!({
         "apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration", "metadata": {"name": "writes"},
         "webhooks": [{"name": "writes.example.com", "clientConfig": webhook.client_config, "rules": [rule],
@@ -94,7 +95,7 @@ async fn is_replaced(ns: &Namespace, pool: &Pool<'_>, old: &str) -> anyhow::Resu
 
 /// Kills the leader before each write that no leader has attempted yet, which is just after the previous write.
 #[test]
-fn a_command_is_completed_or_undone_by_the_next_leader_after_every_single_write() {
+fn next_leader_completes_or_undoes_a_command_after_any_write() {
     let cluster = cluster();
     test_on(&cluster, "leaders", async |ns: &Namespace| {
         let _karpenter = Karpenter::start(&cluster, &[]).await?;
@@ -106,7 +107,7 @@ fn a_command_is_completed_or_undone_by_the_next_leader_after_every_single_write(
         let (mut tried, mut passed) = (Vec::new(), BTreeSet::new());
         let work = async {
             while tried.len() < WRITES.len() || is_replaced(ns, &pool, &old).await.is_err() {
-                let Ok(write) = tokio::time::timeout(LOOK, asked.recv()).await else {
+                let Ok(write) = tokio::time::timeout(POLL_INTERVAL, asked.recv()).await else {
                     // This can conflict with a write by Karpenter. The next iteration retries.
                     drop(start_node(ns).await);
                     continue;
@@ -125,7 +126,7 @@ fn a_command_is_completed_or_undone_by_the_next_leader_after_every_single_write(
         ended.with_context(|| format!("the node is not replaced; tried were {tried:?}"))??;
         ensure!(tried == WRITES, "{tried:?}");
         web.available(PATIENCE).await?;
-        let mut made = cluster.writes_by(USERS)?;
+        let mut made = cluster.writes_by(BELAY_USER_PREFIX)?;
         made.retain(|write| write.resource == "nodeclaims" && write.verb == "create" && write.code < 300);
         ensure!(made.len() == 1, "{made:?}");
         Ok(())
@@ -136,7 +137,7 @@ fn a_command_is_completed_or_undone_by_the_next_leader_after_every_single_write(
 async fn after_the_withdrawal(
     ns: &Namespace,
     belay: &Belay,
-    asked: &mut mpsc::UnboundedReceiver<Asked>,
+    asked: &mut mpsc::UnboundedReceiver<PendingWrite>,
 ) -> anyhow::Result<()> {
     // Belay retries the last write if a plan was published in the meantime.
     let repeated = async {
@@ -152,7 +153,7 @@ async fn after_the_withdrawal(
 }
 
 #[test]
-fn karpenter_keeps_a_replacement_that_is_still_empty_and_the_command_goes_on_after_the_api_server_was_away() {
+fn empty_replacement_is_kept_and_command_survives_api_outage() {
     let cluster = cluster();
     test_on(&cluster, "outage", async |ns: &Namespace| {
         let karpenter = Karpenter::start(&cluster, &[]).await?;
@@ -160,7 +161,7 @@ fn karpenter_keeps_a_replacement_that_is_still_empty_and_the_command_goes_on_aft
         let (belay, (pool, web)) = tokio::try_join!(install(&cluster, &named), singleton(ns))?;
         let old = web.only_pod().await?.node;
         open(ns, true).await?;
-        launching(ns).await?;
+        wait_for_launching(ns).await?;
 
         belay.scale(ns, "controller", 0, PATIENCE).await?;
         let new = start_nodes(ns).await?;
@@ -188,10 +189,10 @@ fn karpenter_keeps_a_replacement_that_is_still_empty_and_the_command_goes_on_aft
         let waiting = waiting.await?.context("no node was to be deleted")?;
         cluster.control_plane().lose_machine().await?;
         drop((waiting, asked));
-        cluster.control_plane().raise_machine().await?;
+        cluster.control_plane().restore_machine().await?;
 
         let replaced = ns.eventually("the node is replaced", 2 * PATIENCE, async || is_replaced(ns, &pool, &old).await);
-        let (replaced, withdrawals) = (replaced.await, told(&cluster, "ConsolidationWithdrawn").await?);
+        let (replaced, withdrawals) = (replaced.await, plan_event_notes(&cluster, "ConsolidationWithdrawn").await?);
         ensure!(withdrawals.is_empty(), "the command was canceled: {withdrawals:?}");
         replaced?;
         drop(webhook);

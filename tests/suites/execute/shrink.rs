@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 use anyhow::ensure;
 use belay_e2e::clock;
 use belay_e2e::karpenter::{Consolidation, Karpenter, Pool, USER};
-use belay_e2e::world::{Cluster, Namespace, USERS, Workload, policy, test_on};
+use belay_e2e::world::{BELAY_USER_PREFIX, Cluster, Namespace, Workload, policy, test_on};
 use jiff::Timestamp;
 
 use crate::execute::stage::{
-    ensure_nothing_is_left, install, launching, nodes_and_money, open, singleton, start_nodes, status, told,
+    ensure_nothing_is_left, install, nodes_and_cost, open, plan_event_notes, singleton, start_nodes, status,
+    wait_for_launching,
 };
 use crate::karpenter::scene::{NEVER, PATIENCE, PODS_PER_NODE, Scene, cluster, counted};
 
@@ -30,14 +31,14 @@ struct Underused<'a> {
 }
 
 impl<'a> Underused<'a> {
-    async fn set(shop: &'a Namespace, single: &'a Namespace, nodes: usize) -> anyhow::Result<Self> {
-        let (shop, (single, web)) = tokio::try_join!(Scene::set(shop, nodes), singleton(single))?;
+    async fn create(shop: &'a Namespace, single: &'a Namespace, nodes: usize) -> anyhow::Result<Self> {
+        let (shop, (single, web)) = tokio::try_join!(Scene::create(shop, nodes), singleton(single))?;
         shop.scale_down([nodes * PODS_PER_NODE / 4; 2]).await?;
         Ok(Self { shop, single, web })
     }
 
-    async fn left(&self) -> anyhow::Result<(usize, f64)> {
-        nodes_and_money(&[&self.shop.pool, &self.single]).await
+    async fn remaining(&self) -> anyhow::Result<(usize, f64)> {
+        nodes_and_cost(&[&self.shop.pool, &self.single]).await
     }
 }
 
@@ -50,7 +51,7 @@ fn claims(cluster: &Cluster, user: &str, verb: &str, since: Timestamp) -> anyhow
 }
 
 #[test]
-fn underused_pools_shrink_a_held_pod_loses_no_request_and_karpenter_undoes_nothing() {
+fn pools_shrink_without_failed_requests_or_karpenter_conflicts() {
     let alone = std::env::var_os(LONG).map(|_| cluster());
     let (cluster, nodes) = (cluster(), if alone.is_some() { 12 } else { 4 });
     test_on(&cluster, "shop", async |ns: &Namespace| {
@@ -58,7 +59,7 @@ fn underused_pools_shrink_a_held_pod_loses_no_request_and_karpenter_undoes_nothi
         let (single, kept) = (cluster.namespace("single").await?, cluster.namespace("kept").await?);
         Pool::create(&kept, Consolidation::WhenEmptyOrUnderutilized, NEVER).await?;
         let named = [ns, &single, &kept];
-        let (belay, pools) = tokio::try_join!(install(&cluster, &named), Underused::set(ns, &single, nodes))?;
+        let (belay, pools) = tokio::try_join!(install(&cluster, &named), Underused::create(ns, &single, nodes))?;
         single.apply(&policy("web", "")).await?;
         single.protected("web", PATIENCE).await?;
         let beside = match &alone {
@@ -69,10 +70,10 @@ fn underused_pools_shrink_a_held_pod_loses_no_request_and_karpenter_undoes_nothi
         };
         let mut karpenters = None;
         if let Some((_, shop, single)) = &beside {
-            karpenters = Some(Underused::set(shop, single, nodes).await?);
+            karpenters = Some(Underused::create(shop, single, nodes).await?);
         }
 
-        let (before, load) = (pools.left().await?, single.load("web", 20).await?);
+        let (before, load) = (pools.remaining().await?, single.load("web", 20).await?);
         let (since, begun) = (clock::now(), Instant::now());
         let by_karpenter = async {
             let Some((_, shop, single)) = &beside else { return Ok(()) };
@@ -84,10 +85,10 @@ fn underused_pools_shrink_a_held_pod_loses_no_request_and_karpenter_undoes_nothi
         };
         let by_belay = async {
             tokio::try_join!(open(ns, true), open(&single, true))?;
-            let replacement = launching(ns).await?;
+            let replacement = wait_for_launching(ns).await?;
             start_nodes(&single).await?;
             ns.eventually("the pools have shrunk", 2 * PATIENCE, async || {
-                let left = pools.left().await?;
+                let left = pools.remaining().await?;
                 ensure!(left.0 == nodes / 2 + 1, "{left:?} are left");
                 ensure_nothing_is_left(ns).await
             })
@@ -103,30 +104,33 @@ fn underused_pools_shrink_a_held_pod_loses_no_request_and_karpenter_undoes_nothi
         ensure!(served.failed() == 0 && !single.holds().await?.is_empty(), "{served}");
 
         let watched = if alone.is_some() { TEN_MINUTES.saturating_sub(begun.elapsed()) } else { KARPENTERS_TURN };
-        let (after, rested) = (pools.left().await?, clock::now());
+        let (after, rested) = (pools.remaining().await?, clock::now());
         ns.throughout("the pools stay as they are", watched, async || {
-            let left = pools.left().await?;
+            let left = pools.remaining().await?;
             ensure!(left == after, "{left:?} are left");
             Ok(())
         })
         .await?;
-        let by_belay = [claims(&cluster, USERS, "create", since)?, claims(&cluster, USERS, "delete", since)?];
+        let by_belay = [
+            claims(&cluster, BELAY_USER_PREFIX, "create", since)?,
+            claims(&cluster, BELAY_USER_PREFIX, "delete", since)?,
+        ];
         ensure!(by_belay[0] == [name] && !by_belay[1].contains(&name.to_owned()), "{by_belay:?}");
         let created = claims(&cluster, USER, "create", since)?;
         ensure!(created.is_empty(), "Karpenter created {created:?}");
         let decisions = karpenter.decisions()?;
         ensure!(decisions.iter().all(|decision| decision.reason == "Empty"), "{decisions:?}");
-        let mut late = cluster.writes_by(USERS)?;
+        let mut late = cluster.writes_by(BELAY_USER_PREFIX)?;
         late.retain(|write| write.at > rested && write.resource.starts_with("node"));
         ensure!(late.is_empty(), "{late:?}");
         let withdrawn = counted(&belay, "belay_consolidation_commands_withdrawn_total", "").await?;
-        let started = told(&cluster, "ConsolidationStarted").await?;
+        let started = plan_event_notes(&cluster, "ConsolidationStarted").await?;
         ensure!(withdrawn == 0 && started.iter().any(|note| note.starts_with("Removing")), "{started:?}");
         let refused = &status(ns).await?["refused"];
         ensure!(refused.as_array().map(Vec::len) == Some(1) && refused[0]["nodePool"] == kept.name(), "{refused}");
 
         if let Some((karpenters, alone)) = karpenters.zip(alone.as_ref()) {
-            let left = karpenters.left().await?;
+            let left = karpenters.remaining().await?;
             let by_karpenter =
                 ["create", "delete"].map(|verb| claims(alone, USER, verb, since).map(|all| all.len()).ok());
             println!(

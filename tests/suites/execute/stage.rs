@@ -64,7 +64,7 @@ pub(crate) async fn singleton(ns: &Namespace) -> anyhow::Result<(Pool<'_>, Workl
     let web = web.create().await?;
     start_nodes(ns).await?;
     web.available(PATIENCE).await?;
-    pool.initialized(1, PATIENCE).await?;
+    pool.wait_until_initialized(1, PATIENCE).await?;
     Ok((pool, web))
 }
 
@@ -111,16 +111,16 @@ pub(crate) async fn start_node(ns: &Namespace) -> anyhow::Result<Option<String>>
 /// Kills the leader with SIGKILL, and deletes its Lease so that the next leader starts immediately. The next leader
 /// has no backoff state.
 pub(crate) async fn kill_the_leader(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
-    belay.lose(&ns.eventually("a leader is elected", PATIENCE, async || belay.leader().await).await?).await?;
+    belay.force_delete(&ns.eventually("a leader is elected", PATIENCE, async || belay.leader().await).await?).await?;
     let free = ["delete", "lease/belay-controller", "--namespace=belay-system"];
     ns.cluster().kubectl(free).ok().await.map(drop)
 }
 
 /// Waits until a command is cleaned up and has one `ConsolidationWithdrawn` Event not in `before`. Returns its note.
-pub(crate) async fn withdrawn(ns: &Namespace, before: &[String]) -> anyhow::Result<String> {
+pub(crate) async fn wait_for_withdrawal(ns: &Namespace, before: &[String]) -> anyhow::Result<String> {
     ns.eventually("the command is withdrawn with one Event", PATIENCE, async || {
         ensure_nothing_is_left(ns).await?;
-        let mut notes = told(ns.cluster(), "ConsolidationWithdrawn").await?;
+        let mut notes = plan_event_notes(ns.cluster(), "ConsolidationWithdrawn").await?;
         notes.retain(|note| !before.contains(note));
         ensure!(notes.len() == 1, "{notes:?}");
         Ok(notes.swap_remove(0))
@@ -134,7 +134,7 @@ pub(crate) async fn status(ns: &Namespace) -> anyhow::Result<Value> {
 }
 
 /// Waits until a command is in the `Launching` step and its replacement exists. Returns the NodeClaim.
-pub(crate) async fn launching(ns: &Namespace) -> anyhow::Result<Value> {
+pub(crate) async fn wait_for_launching(ns: &Namespace) -> anyhow::Result<Value> {
     ns.eventually("a command waits for its replacement", PATIENCE, async || {
         let status = status(ns).await?;
         ensure!(status["execution"]["step"] == "Launching", "{status:#}");
@@ -163,7 +163,7 @@ pub(crate) async fn ensure_nodes_are_clean(ns: &Namespace) -> anyhow::Result<()>
 }
 
 /// Returns the notes of the ConsolidationPlan's Events with this reason.
-pub(crate) async fn told(cluster: &Cluster, reason: &str) -> anyhow::Result<Vec<String>> {
+pub(crate) async fn plan_event_notes(cluster: &Cluster, reason: &str) -> anyhow::Result<Vec<String>> {
     let of = format!("--field-selector=involvedObject.kind=ConsolidationPlan,reason={reason}");
     let notes = r#"--output=jsonpath={range .items[*]}{.message}{"\n"}{end}"#;
     let exit = cluster.kubectl(["get", "events", "--all-namespaces", &of, notes]).output().await?;
@@ -172,7 +172,7 @@ pub(crate) async fn told(cluster: &Cluster, reason: &str) -> anyhow::Result<Vec<
 }
 
 /// Returns the node count and the hourly cost of these pools.
-pub(crate) async fn nodes_and_money(pools: &[&Pool<'_>]) -> anyhow::Result<(usize, f64)> {
+pub(crate) async fn nodes_and_cost(pools: &[&Pool<'_>]) -> anyhow::Result<(usize, f64)> {
     let (mut nodes, mut money) = (0, 0.0);
     for pool in pools {
         for node in pool.nodes().await? {

@@ -7,13 +7,13 @@ use k8s_openapi::api::core::v1::PodSpec;
 use serde_json::{Value, json};
 
 use crate::execute::stage::{
-    ensure_nodes_are_clean, ensure_nothing_is_left, install, kill_the_leader, launching, open, patch, singleton,
-    start_nodes, values, withdrawn,
+    ensure_nodes_are_clean, ensure_nothing_is_left, install, kill_the_leader, open, patch, singleton, start_nodes,
+    values, wait_for_launching, wait_for_withdrawal,
 };
 use crate::karpenter::scene::{PATIENCE, cluster, counted};
 
 #[test]
-fn whatever_ends_a_command_before_its_nodes_are_deleted_keeps_them_and_leaves_nothing_behind() {
+fn canceled_command_keeps_its_nodes_and_leaves_nothing_behind() {
     let cluster = cluster();
     test_on(&cluster, "undone", async |ns: &Namespace| {
         let _karpenter = Karpenter::start(&cluster, &[]).await?;
@@ -22,45 +22,45 @@ fn whatever_ends_a_command_before_its_nodes_are_deleted_keeps_them_and_leaves_no
         let pod = web.only_pod().await?;
         open(ns, true).await?;
 
-        let mut told = vec![the_replacement_never_comes(ns, &belay).await?];
-        told.push(somebody_stops_it(ns, &belay, &pod.node, &told).await?);
-        told.push(a_pod_lands_on_the_tainted_node(ns, &belay, &pod.node, &told).await?);
-        the_budget_closes(ns, &belay, &told).await?;
+        let mut told = vec![cancel_by_failed_replacement(ns, &belay).await?];
+        told.push(cancel_by_annotation(ns, &belay, &pod.node, &told).await?);
+        told.push(cancel_by_new_pod(ns, &belay, &pod.node, &told).await?);
+        cancel_by_budget(ns, &belay, &told).await?;
 
         kill_the_leader(ns, &belay).await?;
-        launching(ns).await?;
+        wait_for_launching(ns).await?;
         let found = belay.run(["cleanup", "--dry-run"]).await?.output().await?;
         ensure!(found.stdout().contains(&format!("Node {}: belay.dev/consolidating", pod.node)), "{found}");
         belay.upgrade(values("Advise", &[])).await?;
         ns.eventually("nothing is left", PATIENCE, async || ensure_nothing_is_left(ns).await).await?;
 
         belay.upgrade(values("Execute", &named)).await?;
-        launching(ns).await?;
+        wait_for_launching(ns).await?;
         belay.uninstall().await?;
         ns.eventually("nothing is left", PATIENCE, async || ensure_nodes_are_clean(ns).await).await?;
-        ensure!(pool.initialized(1, PATIENCE).await? == [&*pod.node], "the node has changed");
+        ensure!(pool.wait_until_initialized(1, PATIENCE).await? == [&*pod.node], "the node has changed");
         ensure!(web.only_pod().await?.name == pod.name, "the pod has changed");
         Ok(())
     });
 }
 
-async fn the_replacement_never_comes(ns: &Namespace, belay: &Belay) -> anyhow::Result<String> {
-    let claim = launching(ns).await?;
+async fn cancel_by_failed_replacement(ns: &Namespace, belay: &Belay) -> anyhow::Result<String> {
+    let claim = wait_for_launching(ns).await?;
     let (meta, node_pool) = (&claim["metadata"], ns.get("nodepool", ns.name()).await?);
     let hash = "karpenter.sh/nodepool-hash";
     ensure!(meta["annotations"][hash] == node_pool["metadata"]["annotations"][hash], "{claim:#}");
     // Karpenter does this if there is no capacity or the launch times out.
     ns.kubectl(["delete", "nodeclaim", meta["name"].as_str().unwrap_or_default(), "--wait=false"]).ok().await?;
-    let note = withdrawn(ns, &[]).await?;
+    let note = wait_for_withdrawal(ns, &[]).await?;
     let count = counted(belay, "belay_consolidation_commands_withdrawn_total", "ReplacementFailed").await?;
     ensure!(note.contains("(ReplacementFailed)") && count == 1, "{count} are counted: {note}");
     Ok(note)
 }
 
 /// Cancels the command as `belay plan` advises, long before the replacement has started.
-async fn somebody_stops_it(ns: &Namespace, belay: &Belay, node: &str, told: &[String]) -> anyhow::Result<String> {
+async fn cancel_by_annotation(ns: &Namespace, belay: &Belay, node: &str, told: &[String]) -> anyhow::Result<String> {
     kill_the_leader(ns, belay).await?;
-    launching(ns).await?;
+    wait_for_launching(ns).await?;
     let said = belay.run(["plan"]).await?.ok().await?;
     ensure!(said.contains("Executing: Launching") && said.contains(ANNOTATION_DO_NOT_DISRUPT), "{said}");
     ns.kubectl(["annotate", "node", node, &format!("{ANNOTATION_DO_NOT_DISRUPT}=true")]).ok().await?;
@@ -72,38 +72,33 @@ async fn somebody_stops_it(ns: &Namespace, belay: &Belay, node: &str, told: &[St
     })
     .await?;
     ns.kubectl(["annotate", "node", node, &format!("{ANNOTATION_DO_NOT_DISRUPT}-")]).ok().await?;
-    let why = withdrawn(ns, told).await?;
+    let why = wait_for_withdrawal(ns, told).await?;
     ensure!(why.contains("(NoCandidate)"), "{why}");
     Ok(why)
 }
 
-async fn a_pod_lands_on_the_tainted_node(
-    ns: &Namespace,
-    belay: &Belay,
-    node: &str,
-    told: &[String],
-) -> anyhow::Result<String> {
+async fn cancel_by_new_pod(ns: &Namespace, belay: &Belay, node: &str, told: &[String]) -> anyhow::Result<String> {
     kill_the_leader(ns, belay).await?;
-    launching(ns).await?;
+    wait_for_launching(ns).await?;
     let container = json!({"name": "main", "image": "idle", "resources": {"requests": {"cpu": "3"}}});
     let mut spec: PodSpec = serde_json::from_value(json!({"nodeName": node, "containers": [container]}))?;
     ns.pin(&mut spec);
     ns.apply(&json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "large"}, "spec": spec}).to_string())
         .await?;
     start_nodes(ns).await?;
-    let why = withdrawn(ns, told).await?;
+    let why = wait_for_withdrawal(ns, told).await?;
     ensure!(why.contains("(NoPlace)") && why.contains("/large"), "{why}");
     ns.kubectl(["delete", "pod/large", "--grace-period=0", "--force"]).ok().await?;
     Ok(why)
 }
 
-async fn the_budget_closes(ns: &Namespace, belay: &Belay, told: &[String]) -> anyhow::Result<()> {
+async fn cancel_by_budget(ns: &Namespace, belay: &Belay, told: &[String]) -> anyhow::Result<()> {
     kill_the_leader(ns, belay).await?;
-    launching(ns).await?;
+    wait_for_launching(ns).await?;
     let budgets: Value = json!([{"nodes": "0", "reasons": ["Underutilized"]}, {"nodes": "0"}]);
     patch(ns, "nodepool", ns.name(), &json!({"spec": {"disruption": {"budgets": budgets}}})).await?;
     start_nodes(ns).await?;
-    let why = withdrawn(ns, told).await?;
+    let why = wait_for_withdrawal(ns, told).await?;
     ensure!(why.contains("(NoBudget)"), "{why}");
     open(ns, true).await
 }

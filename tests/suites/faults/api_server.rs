@@ -11,15 +11,15 @@ use crate::faults::webhook::failed_open;
 use crate::support::{SOON, hold_in_phase, restarts};
 
 #[test]
-fn a_handover_survives_an_api_server_that_is_killed_and_comes_back_at_once() {
+fn handover_survives_an_api_server_restart() {
     fault("api-restart", async |ns: &Namespace, _: &Belay| {
-        let scene = Scene::set(ns, Duration::from_secs(8), "").await?;
+        let scene = Scene::create(ns, Duration::from_secs(8), "").await?;
         let drain = scene.drain(ns).await?;
-        scene.restarted(ns).await?;
-        die(ns).await?;
-        rise(ns).await?;
-        drained(ns, &scene, drain).await?;
-        held_since_the_start(ns).await?;
+        scene.wait_for_restart(ns).await?;
+        kill_api_server(ns).await?;
+        start_api_server(ns).await?;
+        finish_drain(ns, &scene, drain).await?;
+        ensure_never_failed_open(ns).await?;
 
         let first = scene.victim.clone();
         let hold = hold_in_phase(ns, &first, "Completed").await?;
@@ -44,13 +44,13 @@ fn a_handover_survives_an_api_server_that_is_killed_and_comes_back_at_once() {
 }
 
 #[test]
-fn a_handover_goes_on_after_an_outage_in_which_nobody_could_lead() {
+fn handover_resumes_after_an_outage_without_a_leader() {
     fault("api-outage", async |ns: &Namespace, belay: &Belay| {
-        let scene = Scene::set(ns, Duration::from_secs(10), "").await?;
+        let scene = Scene::create(ns, Duration::from_secs(10), "").await?;
         let drain = scene.drain(ns).await?;
-        scene.restarted(ns).await?;
+        scene.wait_for_restart(ns).await?;
         let controllers = belay.controller_pods().await?;
-        die(ns).await?;
+        kill_api_server(ns).await?;
         let nobody_leads = ns
             .eventually("there is no leader", PATIENCE, async || {
                 for pod in &controllers {
@@ -60,27 +60,27 @@ fn a_handover_goes_on_after_an_outage_in_which_nobody_could_lead() {
                 Ok(())
             })
             .await;
-        rise(ns).await?;
+        start_api_server(ns).await?;
         nobody_leads?;
-        drained(ns, &scene, drain).await?;
-        held_since_the_start(ns).await?;
-        scene.handed_over(ns).await
+        finish_drain(ns, &scene, drain).await?;
+        ensure_never_failed_open(ns).await?;
+        scene.ensure_handed_over(ns).await
     });
 }
 
-pub(crate) async fn die(ns: &Namespace) -> anyhow::Result<()> {
+pub(crate) async fn kill_api_server(ns: &Namespace) -> anyhow::Result<()> {
     ns.cluster().control_plane().lose_machine().await
 }
 
-pub(crate) async fn rise(ns: &Namespace) -> anyhow::Result<()> {
-    ns.cluster().control_plane().raise_machine().await
+pub(crate) async fn start_api_server(ns: &Namespace) -> anyhow::Result<()> {
+    ns.cluster().control_plane().restore_machine().await
 }
 
 /// Waits for a drain that ran during the outage. If kubectl gave up, runs one more drain, which must succeed.
 ///
 /// kubectl's error depends on how far the new API server had started when kubectl called it: a refused connection, a TLS
 /// timeout, a 403 or a 503, among others. So the test only rules out the errors that Belay could have caused.
-async fn drained(ns: &Namespace, scene: &Scene, drain: Running) -> anyhow::Result<()> {
+async fn finish_drain(ns: &Namespace, scene: &Scene, drain: Running) -> anyhow::Result<()> {
     let exit = drain.exit(PATIENCE).await?;
     if exit.success() {
         return Ok(());
@@ -95,7 +95,7 @@ async fn drained(ns: &Namespace, scene: &Scene, drain: Running) -> anyhow::Resul
 }
 
 /// Checks that the restarted API server never failed open, so that later results are due to Belay.
-async fn held_since_the_start(ns: &Namespace) -> anyhow::Result<()> {
+async fn ensure_never_failed_open(ns: &Namespace) -> anyhow::Result<()> {
     let unheld = failed_open(ns).await?;
     ensure!(unheld == 0.0, "{unheld} evictions were allowed because the API server reached no webhook replica");
     Ok(())

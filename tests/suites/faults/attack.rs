@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::ensure;
-use belay_e2e::world::{Belay, Caller, Namespace, PodInfo, eviction_head};
+use belay_e2e::world::{Belay, Namespace, PodInfo, ReplicaClient, eviction_head};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -35,18 +35,18 @@ enum Kind {
     /// Sends a large body that is not an AdmissionReview.
     LargeBody,
     /// Sends many minimal reviews on one connection, and never reads the responses.
-    DeafAsker,
+    UnreadResponses,
 }
 
-const KINDS: [Kind; 5] = [Kind::Noise, Kind::SlowHead, Kind::HalfBody, Kind::LargeBody, Kind::DeafAsker];
+const KINDS: [Kind; 5] = [Kind::Noise, Kind::SlowHead, Kind::HalfBody, Kind::LargeBody, Kind::UnreadResponses];
 
 #[test]
-fn a_drain_is_held_and_ends_as_if_nobody_attacked_the_webhook() {
+fn drain_is_unaffected_by_hostile_webhook_clients() {
     fault("attack", async |ns: &Namespace, belay: &Belay| {
-        let scene = Scene::set(ns, Duration::from_secs(8), "").await?;
+        let scene = Scene::create(ns, Duration::from_secs(8), "").await?;
         let unheld = failed_open(ns).await?;
         let before = belay.webhook_pods().await?;
-        let caller = Caller::trusting(ns).await?;
+        let caller = ReplicaClient::from_ca_bundle(ns).await?;
         let done = Arc::new(AtomicUsize::new(0));
         let mut attackers = JoinSet::new();
         for address in belay.replicas(ns).await? {
@@ -71,12 +71,12 @@ fn a_drain_is_held_and_ends_as_if_nobody_attacked_the_webhook() {
         let after = belay.webhook_pods().await?;
         ensure!(restarted(&before) == restarted(&after), "a replica restarted: {:?}", restarted(&after));
         eprintln!("{} hostile connections meanwhile", done.load(Ordering::Relaxed));
-        scene.handed_over(ns).await
+        scene.ensure_handed_over(ns).await
     });
 }
 
 /// Opens connections one after another, until the task is dropped.
-async fn attack(kind: Kind, address: SocketAddr, caller: Caller, done: Arc<AtomicUsize>) {
+async fn attack(kind: Kind, address: SocketAddr, caller: ReplicaClient, done: Arc<AtomicUsize>) {
     loop {
         // Reconnect regardless of the result.
         let _ = once(kind, address, &caller, &done).await;
@@ -85,7 +85,7 @@ async fn attack(kind: Kind, address: SocketAddr, caller: Caller, done: Arc<Atomi
 }
 
 /// Makes one connection, and counts it after the TLS handshake.
-async fn once(kind: Kind, address: SocketAddr, caller: &Caller, done: &AtomicUsize) -> anyhow::Result<()> {
+async fn once(kind: Kind, address: SocketAddr, caller: &ReplicaClient, done: &AtomicUsize) -> anyhow::Result<()> {
     let head = |more: &str| format!("{}{more}\r\n", eviction_head());
     let mut stream = TcpStream::connect(address).await?;
     if matches!(kind, Kind::Noise) {
@@ -93,7 +93,7 @@ async fn once(kind: Kind, address: SocketAddr, caller: &Caller, done: &AtomicUsi
         stream.read_to_end(&mut Vec::new()).await?;
         return Ok(());
     }
-    let mut stream = caller.shake_hands(stream).await?;
+    let mut stream = caller.handshake(stream).await?;
     done.fetch_add(1, Ordering::Relaxed);
     match kind {
         Kind::Noise => {}
@@ -115,7 +115,7 @@ async fn once(kind: Kind, address: SocketAddr, caller: &Caller, done: &AtomicUsi
             stream.flush().await?;
             stream.read_to_end(&mut Vec::new()).await?;
         }
-        Kind::DeafAsker => {
+        Kind::UnreadResponses => {
             let body = r#"{"request":{"uid":"u","name":"x","namespace":"default"}}"#;
             let asked = head(&format!("content-length: {}\r\n", body.len())) + body;
             while stream.write_all(asked.repeat(100).as_bytes()).await.is_ok() {

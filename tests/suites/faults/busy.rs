@@ -4,27 +4,27 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::arc::{Listener, Player};
+use belay_e2e::arc::{ArcSimulator, Listener};
 use belay_e2e::world::{Belay, Namespace};
 use serde_json::json;
 
-use crate::busy_support::{IDLE, WORKING, ensure_told, held_as, marks, succeeded, written};
-use crate::faults::api_server::{die, rise};
+use crate::busy_support::{IDLE, WORKING, ensure_held, ensure_hints, marks, successfully_written_pods, written_pods};
+use crate::faults::api_server::{kill_api_server, start_api_server};
 use crate::faults::stage::{PATIENCE, SYSTEM, fault, finally, scale};
 use crate::faults::webhook::kill_and_await;
 use crate::support::SOON;
 
 #[test]
-fn a_leader_that_is_killed_while_it_annotates_a_hundred_pods_leaves_none_out_and_none_is_written_twice() {
+fn leader_failover_writes_each_of_a_hundred_pods_once() {
     fault("busy-leader", async |ns: &Namespace, belay: &Belay| {
         ns.nodes(2).await?;
-        let arc = Player::start(ns).await?;
+        let arc = ArcSimulator::start(ns).await?;
         // Belay is not running while the runners are created and get their jobs.
         let away = async {
             scale(ns, belay, "webhook", 0).await?;
             scale(ns, belay, "controller", 0).await?;
-            let set = arc.set("linux", &json!({})).await?;
-            let runners = arc.runners(&set, 100, PATIENCE).await?;
+            let set = arc.create_set("linux", &json!({})).await?;
+            let runners = arc.create_runners(&set, 100, PATIENCE).await?;
             for runner in runners.iter().step_by(2) {
                 arc.assign(runner, Listener::New).await?;
             }
@@ -32,7 +32,7 @@ fn a_leader_that_is_killed_while_it_annotates_a_hundred_pods_leaves_none_out_and
             writes_per_second(ns, 1).await?;
             scale(ns, belay, "controller", 1).await?;
             ns.eventually("some are annotated", PATIENCE, async || {
-                ensure!(!written(ns)?.is_empty(), "none is");
+                ensure!(!written_pods(ns)?.is_empty(), "none is");
                 Ok(())
             })
             .await?;
@@ -45,30 +45,30 @@ fn a_leader_that_is_killed_while_it_annotates_a_hundred_pods_leaves_none_out_and
         };
         let runners = finally(away, back).await?;
         let leader = belay.leader().await?;
-        let before = written(ns)?.len();
+        let before = written_pods(ns)?.len();
         belay.kill(&leader)?;
         ensure!(before < runners.len(), "all {before} were annotated before the leader was killed");
         let jobs: Vec<_> = runners.iter().enumerate().map(|(index, name)| (name.as_str(), index % 2 == 0)).collect();
-        all_told(ns, &jobs).await?;
-        once_each(ns, &jobs)
+        wait_for_all_hints(ns, &jobs).await?;
+        ensure_written_once(ns, &jobs)
     });
 }
 
 #[test]
-fn hints_are_true_after_an_outage_of_the_api_server() {
+fn hints_are_correct_after_an_api_server_outage() {
     fault("busy-api", async |ns: &Namespace, _: &Belay| {
         ns.nodes(1).await?;
-        let arc = Player::start(ns).await?;
-        let set = arc.set("linux", &json!({})).await?;
-        let runners = arc.runners(&set, 12, SOON).await?;
+        let arc = ArcSimulator::start(ns).await?;
+        let set = arc.create_set("linux", &json!({})).await?;
+        let runners = arc.create_runners(&set, 12, SOON).await?;
         let (before, rest) = runners.split_at(4);
         let (after, never) = rest.split_at(4);
         for runner in before {
             arc.assign(runner, Listener::Old).await?;
         }
         // Kill the API server immediately, whether or not the hints have been written.
-        die(ns).await?;
-        rise(ns).await?;
+        kill_api_server(ns).await?;
+        start_api_server(ns).await?;
         for runner in after {
             let assigned = ns.eventually("the API server answers", PATIENCE, async || {
                 if arc.running().iter().all(|running| running != runner) {
@@ -80,13 +80,13 @@ fn hints_are_true_after_an_outage_of_the_api_server() {
         }
         let busy = before.iter().chain(after).map(|name| (name.as_str(), true));
         let jobs: Vec<_> = busy.chain(never.iter().map(|name| (name.as_str(), false))).collect();
-        all_told(ns, &jobs).await?;
+        wait_for_all_hints(ns, &jobs).await?;
         // Evictions also see the jobs that were reported after the outage.
         for runner in after {
-            held_as(ns, runner, "PodBusy").await?;
+            ensure_held(ns, runner, "PodBusy").await?;
         }
         let mut counts = BTreeMap::new();
-        succeeded(ns)?.into_iter().for_each(|name| *counts.entry(name).or_insert(0) += 1);
+        successfully_written_pods(ns)?.into_iter().for_each(|name| *counts.entry(name).or_insert(0) += 1);
         // A write that was in flight when the API server was killed may be missing from the audit log.
         ensure!(counts.values().all(|count| *count == 1), "written more than once: {counts:?}");
         ensure!(never.iter().all(|name| !counts.contains_key(name)), "idle ones were written to: {counts:?}");
@@ -96,58 +96,58 @@ fn hints_are_true_after_an_outage_of_the_api_server() {
 }
 
 #[test]
-fn pods_that_are_created_while_a_webhook_replica_dies_are_told_by_the_controller_or_in_their_create() {
+fn pods_created_while_a_webhook_replica_dies_get_hints() {
     fault("busy-webhook", async |ns: &Namespace, belay: &Belay| {
         ns.nodes(1).await?;
-        let arc = Player::start(ns).await?;
-        let set = arc.set("linux", &json!({})).await?;
+        let arc = ArcSimulator::start(ns).await?;
+        let set = arc.create_set("linux", &json!({})).await?;
         let replicas = belay.webhook_pods().await?;
         let dying = replicas.first().context("no webhook replica")?;
-        let (made, killed) = tokio::join!(arc.runners(&set, 40, PATIENCE), kill_and_await(ns, belay, dying));
+        let (made, killed) = tokio::join!(arc.create_runners(&set, 40, PATIENCE), kill_and_await(ns, belay, dying));
         let (runners, ()) = (made?, killed?);
         for runner in runners.iter().step_by(4) {
             arc.assign(runner, Listener::New).await?;
         }
         let jobs: Vec<_> = runners.iter().enumerate().map(|(index, name)| (name.as_str(), index % 4 == 0)).collect();
-        all_told(ns, &jobs).await?;
-        let late = written(ns)?.len() - runners.iter().step_by(4).count();
+        wait_for_all_hints(ns, &jobs).await?;
+        let late = written_pods(ns)?.len() - runners.iter().step_by(4).count();
         eprintln!("{late} of {} runners got their hints after creation", runners.len());
         Ok(())
     });
 }
 
 #[test]
-fn a_busy_pod_is_held_while_no_controller_runs_and_told_once_one_does() {
+fn busy_pod_is_held_without_a_controller_and_gets_hints_later() {
     fault("busy-alone", async |ns: &Namespace, belay: &Belay| {
         ns.nodes(1).await?;
-        let arc = Player::start(ns).await?;
-        let set = arc.set("linux", &json!({})).await?;
-        let runners = arc.runners(&set, 1, SOON).await?;
+        let arc = ArcSimulator::start(ns).await?;
+        let set = arc.create_set("linux", &json!({})).await?;
+        let runners = arc.create_runners(&set, 1, SOON).await?;
         let runner = runners.first().context("no runner")?;
         let body = async {
             scale(ns, belay, "controller", 0).await?;
             arc.assign(runner, Listener::New).await?;
-            held_as(ns, runner, "PodBusy").await?;
+            ensure_held(ns, runner, "PodBusy").await?;
             ns.throughout("the pod is held and has idle hints", Duration::from_secs(5), async || {
-                held_as(ns, runner, "PodBusy").await?;
-                ensure_told(&ns.pod_info(runner).await?, IDLE, &[])
+                ensure_held(ns, runner, "PodBusy").await?;
+                ensure_hints(&ns.pod_info(runner).await?, IDLE, &[])
             })
             .await
         };
         finally(body, scale(ns, belay, "controller", 2)).await?;
         let jobs = [(runner.as_str(), true)];
-        all_told(ns, &jobs).await?;
-        once_each(ns, &jobs)
+        wait_for_all_hints(ns, &jobs).await?;
+        ensure_written_once(ns, &jobs)
     });
 }
 
 /// Waits until every pod has the hints for its state.
-async fn all_told(ns: &Namespace, jobs: &[(&str, bool)]) -> anyhow::Result<()> {
+async fn wait_for_all_hints(ns: &Namespace, jobs: &[(&str, bool)]) -> anyhow::Result<()> {
     ns.eventually("every pod has the expected hints", PATIENCE, async || {
         let pods = ns.pods("actions-ephemeral-runner=True").await?;
         for (name, busy) in jobs {
             let pod = pods.iter().find(|pod| pod.name == *name).with_context(|| format!("{name} is gone"))?;
-            ensure_told(pod, if *busy { WORKING } else { IDLE }, &[])
+            ensure_hints(pod, if *busy { WORKING } else { IDLE }, &[])
                 .with_context(|| format!("{} of {} have hints", count(&pods), jobs.len()))?;
         }
         Ok(())
@@ -160,8 +160,8 @@ fn count(pods: &[belay_e2e::world::PodInfo]) -> usize {
 }
 
 /// Checks that each of these pods was written exactly once.
-fn once_each(ns: &Namespace, jobs: &[(&str, bool)]) -> anyhow::Result<()> {
-    let (mut written, mut names) = (written(ns)?, jobs.iter().map(|(name, _)| *name).collect::<Vec<_>>());
+fn ensure_written_once(ns: &Namespace, jobs: &[(&str, bool)]) -> anyhow::Result<()> {
+    let (mut written, mut names) = (written_pods(ns)?, jobs.iter().map(|(name, _)| *name).collect::<Vec<_>>());
     written.sort();
     names.sort_unstable();
     ensure!(written == names, "{} writes for {} pods: {written:?}", written.len(), names.len());

@@ -18,9 +18,9 @@ const BUDGET: &str = "apiVersion: policy/v1\nkind: PodDisruptionBudget\nmetadata
 const BY_THE_BUDGET: &str = "would violate the pod's disruption budget";
 
 #[test]
-fn without_controllers_a_hold_ends_at_its_deadline_and_stays_ended_across_restarts_of_the_webhook() {
+fn hold_expires_without_controllers_and_across_webhook_restarts() {
     fault("no-controllers", async |ns: &Namespace, belay: &Belay| {
-        let scene = Scene::set(ns, Duration::from_secs(1), "readinessDeadlineSeconds: 12").await?;
+        let scene = Scene::create(ns, Duration::from_secs(1), "readinessDeadlineSeconds: 12").await?;
         let body = Box::pin(async {
             strand_controllers(ns, belay, true).await?;
             ns.apply(BUDGET).await?;

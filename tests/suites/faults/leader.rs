@@ -6,21 +6,21 @@ use anyhow::ensure;
 use belay_e2e::world::{Belay, Namespace, Paused, PodInfo};
 use serde_json::Value;
 
-use crate::faults::stage::{PATIENCE, Right, Scene, fault, finally, metric, scale, strand_controllers};
+use crate::faults::stage::{PATIENCE, RevokedPermission, Scene, fault, finally, metric, scale, strand_controllers};
 use crate::support::{SOON, events, hold_in_phase};
 
 #[test]
-fn the_standby_ends_the_handover_of_a_leader_whose_machine_is_lost() {
+fn standby_completes_the_handover_of_a_lost_leader() {
     fault("leader-lost", async |ns: &Namespace, belay: &Belay| {
-        let scene = Scene::set(ns, Duration::from_secs(5), "").await?;
+        let scene = Scene::create(ns, Duration::from_secs(5), "").await?;
         let drain = scene.drain(ns).await?;
-        scene.restarted(ns).await?;
+        scene.wait_for_restart(ns).await?;
         let lost = belay.leader().await?;
-        belay.lose(&lost).await?;
+        belay.force_delete(&lost).await?;
 
         let exit = drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
-        scene.handed_over(ns).await?;
+        scene.ensure_handed_over(ns).await?;
         ensure!(belay.leader().await?.name != lost.name, "the lost pod still leads");
         for reason in ["EvictionHeld", "HandoverStarted", "EvictionReleased"] {
             let told = events(ns, "web").await?;
@@ -33,11 +33,11 @@ fn the_standby_ends_the_handover_of_a_leader_whose_machine_is_lost() {
 }
 
 #[test]
-fn a_leader_killed_between_taking_a_hold_up_and_the_restart_restarts_once_when_it_is_back() {
+fn leader_killed_before_the_restart_restarts_the_workload_once() {
     fault("leader-killed", async |ns: &Namespace, belay: &Belay| {
-        let scene = Scene::set(ns, Duration::from_secs(2), "").await?;
+        let scene = Scene::create(ns, Duration::from_secs(2), "").await?;
         // The leader activates the hold but cannot restart. This is the only external way to stop it at this point.
-        let right = Right::take(ns, "controller", "patch", "deployments.apps").await?;
+        let right = RevokedPermission::revoke(ns, "controller", "patch", "deployments.apps").await?;
         let body = async {
             let drain = scene.drain(ns).await?;
             let hold = hold_in_phase(ns, &scene.victim, "Active").await?;
@@ -45,22 +45,22 @@ fn a_leader_killed_between_taking_a_hold_up_and_the_restart_restarts_once_when_i
             belay.kill(&belay.leader().await?)?;
             Ok(drain)
         };
-        let drain = finally(body, right.give_back()).await?;
+        let drain = finally(body, right.restore()).await?;
 
         let exit = drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
-        scene.handed_over(ns).await
+        scene.ensure_handed_over(ns).await
     });
 }
 
 #[test]
-fn a_hold_that_was_recorded_while_no_controller_ran_is_taken_up_by_the_next_one() {
+fn hold_recorded_without_a_controller_is_handled_later() {
     fault("leaderless", async |ns: &Namespace, belay: &Belay| {
-        let scene = Scene::set(ns, Duration::from_secs(2), "").await?;
+        let scene = Scene::create(ns, Duration::from_secs(2), "").await?;
         let body = async {
             strand_controllers(ns, belay, true).await?;
             let drain = scene.drain(ns).await?;
-            let hold = scene.recorded(ns).await?;
+            let hold = scene.wait_for_hold(ns).await?;
             ensure!(hold["status"].is_null(), "{hold}");
             Ok(drain)
         };
@@ -68,14 +68,14 @@ fn a_hold_that_was_recorded_while_no_controller_ran_is_taken_up_by_the_next_one(
 
         let exit = drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
-        scene.handed_over(ns).await
+        scene.ensure_handed_over(ns).await
     });
 }
 
 #[test]
-fn with_the_controller_scaled_to_zero_no_hold_begins_and_everybody_is_told() {
+fn controller_scaled_to_zero_allows_evictions_with_a_warning() {
     fault("stopped", async |ns: &Namespace, belay: &Belay| {
-        let scene = Scene::set(ns, Duration::from_secs(2), "").await?;
+        let scene = Scene::create(ns, Duration::from_secs(2), "").await?;
         let body = async {
             scale(ns, belay, "controller", 0).await?;
             let explained = belay.run(["explain", "pod", &scene.victim.name, "-n", ns.name()]).await?.ok().await?;
@@ -91,13 +91,13 @@ fn with_the_controller_scaled_to_zero_no_hold_begins_and_everybody_is_told() {
 }
 
 #[test]
-fn a_leader_that_was_paused_past_its_lead_writes_nothing_when_it_goes_on() {
+fn paused_leader_writes_nothing_after_losing_its_lease() {
     fault("leader-paused", async |ns: &Namespace, belay: &Belay| {
-        let scene = Scene::set(ns, Duration::from_secs(5), "").await?;
+        let scene = Scene::create(ns, Duration::from_secs(5), "").await?;
         let stale = belay.leader().await?;
         let paused = Paused::stop(&stale)?;
         let drain = scene.drain(ns).await?;
-        scene.recorded(ns).await?;
+        scene.wait_for_hold(ns).await?;
         let next = ns
             .eventually("another replica leads", PATIENCE, async || {
                 let leader = belay.leader().await?;
@@ -105,7 +105,7 @@ fn a_leader_that_was_paused_past_its_lead_writes_nothing_when_it_goes_on() {
                 Ok(leader)
             })
             .await?;
-        scene.restarted(ns).await?;
+        scene.wait_for_restart(ns).await?;
 
         let before = written_by(ns, &stale)?.len();
         ensure!(before > 0, "the audit log has no writes by {}", stale.name);
@@ -119,7 +119,7 @@ fn a_leader_that_was_paused_past_its_lead_writes_nothing_when_it_goes_on() {
             Ok(())
         })
         .await?;
-        scene.handed_over(ns).await?;
+        scene.ensure_handed_over(ns).await?;
 
         let since = written_by(ns, &stale)?.split_off(before);
         // A Lease renewal that was in flight when the process was paused fails with a conflict.

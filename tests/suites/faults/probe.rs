@@ -16,7 +16,7 @@ use crate::support::SOON;
 const TEST_POD: &str = "app.kubernetes.io/component=probe";
 
 /// Waits until the leader's `belay_probe_reached` metric has the expected value.
-async fn reached(ns: &Namespace, belay: &Belay, expected: f64) -> anyhow::Result<()> {
+async fn wait_for_probe_metric(ns: &Namespace, belay: &Belay, expected: f64) -> anyhow::Result<()> {
     ns.eventually(&format!("belay_probe_reached is {expected}"), PATIENCE, async || {
         let text = belay.metrics(&belay.leader().await?).await?;
         let value = text.lines().find_map(|line| line.strip_prefix("belay_probe_reached "));
@@ -27,7 +27,7 @@ async fn reached(ns: &Namespace, belay: &Belay, expected: f64) -> anyhow::Result
 }
 
 /// Waits for an Event with this reason on the leader's pod, and returns its note.
-async fn told(ns: &Namespace, belay: &Belay, reason: &str) -> anyhow::Result<String> {
+async fn wait_for_leader_event(ns: &Namespace, belay: &Belay, reason: &str) -> anyhow::Result<String> {
     ns.eventually(&format!("an Event {reason}"), PATIENCE, async || {
         let leader = belay.leader().await?;
         let args = ["--namespace", SYSTEM, "get", "events.events.k8s.io", "-o", "json"];
@@ -40,7 +40,7 @@ async fn told(ns: &Namespace, belay: &Belay, reason: &str) -> anyhow::Result<Str
 }
 
 /// Runs `belay probe`, and returns its exit code and JSON output.
-async fn by_hand(belay: &Belay, attempts: &str) -> anyhow::Result<(Option<i32>, Value)> {
+async fn run_probe(belay: &Belay, attempts: &str) -> anyhow::Result<(Option<i32>, Value)> {
     let exit = belay.run(["probe", "--attempts", attempts, "-o", "json"]).await?.output().await?;
     let found = serde_json::from_str(&exit.stdout()).with_context(|| format!("{exit}"))?;
     Ok((exit.code, found))
@@ -52,10 +52,10 @@ async fn test_pod(ns: &Namespace) -> anyhow::Result<Option<Pod>> {
 }
 
 #[test]
-fn an_outage_of_the_webhook_is_told_and_so_is_its_end() {
+fn probe_reports_a_webhook_outage_and_its_recovery() {
     fault("probe", async |ns: &Namespace, belay: &Belay| {
-        reached(ns, belay, 1.0).await?;
-        let (code, found) = by_hand(belay, "20").await?;
+        wait_for_probe_metric(ns, belay, 1.0).await?;
+        let (code, found) = run_probe(belay, "20").await?;
         ensure!(code == Some(0) && found["result"] == "Reached", "{code:?}: {found}");
         let replicas: Vec<_> = belay.webhook_pods().await?.into_iter().map(|pod| pod.name).collect();
         let answered = found["replicas"].as_object().context("no replicas")?;
@@ -66,10 +66,10 @@ fn an_outage_of_the_webhook_is_told_and_so_is_its_end() {
 
         let outage = Box::pin(async {
             scale(ns, belay, "webhook", 0).await?;
-            reached(ns, belay, 0.0).await?;
-            let note = told(ns, belay, "WebhookNotReached").await?;
+            wait_for_probe_metric(ns, belay, 0.0).await?;
+            let note = wait_for_leader_event(ns, belay, "WebhookNotReached").await?;
             ensure!(note.contains("no webhook replica answered"), "{note}");
-            let (code, found) = by_hand(belay, "2").await?;
+            let (code, found) = run_probe(belay, "2").await?;
             ensure!(code == Some(3) && found["reason"] == "Silent", "{code:?}: {found}");
             let exit = belay.helm_test().await?;
             ensure!(!exit.success() && exit.text().contains("belay-probe-"), "{exit}");
@@ -79,8 +79,8 @@ fn an_outage_of_the_webhook_is_told_and_so_is_its_end() {
             Ok(())
         });
         Box::pin(finally(outage, scale(ns, belay, "webhook", 2))).await?;
-        reached(ns, belay, 1.0).await?;
-        told(ns, belay, "WebhookReached").await?;
+        wait_for_probe_metric(ns, belay, 1.0).await?;
+        wait_for_leader_event(ns, belay, "WebhookReached").await?;
         let leader = belay.leader().await?;
         for result in ["Reached", "NotReached"] {
             let count = metric(belay, &leader, &format!("belay_probes_total{{result=\"{result}\"}}")).await?;
@@ -94,7 +94,7 @@ fn an_outage_of_the_webhook_is_told_and_so_is_its_end() {
 }
 
 #[test]
-fn an_entry_that_trusts_somebody_else_is_told_by_what_is_wrong_with_it() {
+fn probe_reports_a_wrong_ca_bundle() {
     const KIND: &str = "validatingwebhookconfiguration";
 
     fault("probe-trust", async |ns: &Namespace, belay: &Belay| {
@@ -112,25 +112,25 @@ fn an_entry_that_trusts_somebody_else_is_told_by_what_is_wrong_with_it() {
                 ns.kubectl(["patch", KIND, "belay", "--type=strategic", "--patch", &patch]).ok().await
             };
             spoil(&["eviction.hold.belay.dev"]).await?;
-            let (code, found) = by_hand(belay, "1").await?;
+            let (code, found) = run_probe(belay, "1").await?;
             ensure!(code == Some(3) && found["reason"] == "OtherAuthority", "{code:?}: {found}");
             spoil(&["canary.hold.belay.dev"]).await?;
             ns.eventually("the API server trusts no replica", SOON, async || {
-                let (code, found) = by_hand(belay, "1").await?;
+                let (code, found) = run_probe(belay, "1").await?;
                 ensure!(code == Some(3) && found["reason"] == "Silent", "{code:?}: {found}");
                 Ok(())
             })
             .await
         };
         finally(body, scale(ns, belay, "controller", 2)).await?;
-        reached(ns, belay, 1.0).await
+        wait_for_probe_metric(ns, belay, 1.0).await
     });
 }
 
 #[test]
-fn only_a_dry_run_that_says_so_in_belays_own_namespace_is_a_probe() {
+fn only_annotated_dry_runs_in_belays_namespace_are_probes() {
     fault("probe-match", async |ns: &Namespace, belay: &Belay| {
-        reached(ns, belay, 1.0).await?;
+        wait_for_probe_metric(ns, belay, 1.0).await?;
         let ask = async |namespace: &str, query: &str, annotations: Value, more: Value| {
             let metadata = json!({ "name": "belay-canary", "namespace": namespace, "annotations": annotations });
             let mut eviction = json!({ "apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata });

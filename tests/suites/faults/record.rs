@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::ensure;
 use belay_e2e::world::{Belay, Namespace};
 
-use crate::faults::stage::{PATIENCE, Right, Scene, fault, finally, metric_sum};
+use crate::faults::stage::{PATIENCE, RevokedPermission, Scene, fault, finally, metric_sum};
 use crate::support::{SOON, holds, restarts};
 
 /// Each replica holds an unrecorded pod for 30 s, and kubectl retries every 5 s from 0 s. That is seven denials, or
@@ -13,11 +13,11 @@ use crate::support::{SOON, holds, restarts};
 const MOST_HOLDS: f64 = 8.0;
 
 #[test]
-fn an_eviction_that_cannot_be_recorded_is_held_for_half_a_minute_and_passes_with_a_word_why() {
+fn unrecorded_hold_is_released_after_30s_with_a_warning() {
     fault("unrecorded", async |ns: &Namespace, belay: &Belay| {
-        let scene = Scene::set(ns, Duration::from_secs(1), "").await?;
+        let scene = Scene::create(ns, Duration::from_secs(1), "").await?;
         let before = held(belay).await?;
-        let right = Right::take(ns, "webhook", "create", "evictionholds.belay.dev").await?;
+        let right = RevokedPermission::revoke(ns, "webhook", "create", "evictionholds.belay.dev").await?;
         let body = async {
             let drain = scene.drain(ns).await?;
             drain.line(&format!("belay: holding {}", scene.victim.name), SOON).await?;
@@ -27,7 +27,7 @@ fn an_eviction_that_cannot_be_recorded_is_held_for_half_a_minute_and_passes_with
             ensure!(exit.text().contains(warning), "{exit}");
             Ok(())
         };
-        finally(body, right.give_back()).await?;
+        finally(body, right.restore()).await?;
 
         ensure!(holds(ns).await?.is_empty(), "the hold was recorded");
         ensure!(restarts(ns, "web").await? == 0, "an unrecorded hold restarted the Deployment");

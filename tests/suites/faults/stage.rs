@@ -43,13 +43,13 @@ pub(crate) fn fault(name: &str, body: impl AsyncFnOnce(&Namespace, &Belay) -> an
     let cluster = Cluster::shared("faults");
     test_on(&cluster, name, async |ns: &Namespace| {
         if installed.is_none() {
-            for definitions in busy_support::SYSTEMS {
-                cluster.crds(definitions).await?;
+            for definitions in busy_support::PRESET_CRDS {
+                cluster.install_crds(definitions).await?;
             }
             *installed = Some(cluster.install_belay(values()?).await?);
         }
         let belay = installed.as_ref().context("Belay was just installed")?;
-        belay.whole(PATIENCE).await?;
+        belay.wait_until_available(PATIENCE).await?;
         body(ns, belay).await
     });
 }
@@ -78,7 +78,7 @@ pub(crate) async fn strand_controllers(ns: &Namespace, belay: &Belay, stranded: 
         ["--namespace", SYSTEM, "patch", "deployment/belay-controller", "--type=merge", "--patch", &patch.to_string()];
     ns.cluster().kubectl(args).ok().await?;
     if !stranded {
-        return belay.whole(PATIENCE).await;
+        return belay.wait_until_available(PATIENCE).await;
     }
     ns.eventually("no controller runs", PATIENCE, async || {
         ensure!(belay.controller_pods().await?.iter().all(|pod| pod.node.is_empty()), "one does");
@@ -88,7 +88,7 @@ pub(crate) async fn strand_controllers(ns: &Namespace, belay: &Belay, stranded: 
 }
 
 /// A permission that was removed from a component's ClusterRole.
-pub(crate) struct Right<'a> {
+pub(crate) struct RevokedPermission<'a> {
     ns: &'a Namespace,
     component: &'a str,
     verb: &'a str,
@@ -96,10 +96,10 @@ pub(crate) struct Right<'a> {
     rules: Value,
 }
 
-impl<'a> Right<'a> {
+impl<'a> RevokedPermission<'a> {
     /// Revokes a component's permission to `verb` a `resource`, such as `deployments.apps` or
     /// `evictionholds.belay.dev/status`.
-    pub(crate) async fn take(
+    pub(crate) async fn revoke(
         ns: &'a Namespace,
         component: &'a str,
         verb: &'a str,
@@ -124,7 +124,7 @@ impl<'a> Right<'a> {
     }
 
     /// Grants the permission again.
-    pub(crate) async fn give_back(&self) -> anyhow::Result<()> {
+    pub(crate) async fn restore(&self) -> anyhow::Result<()> {
         self.write(&self.rules, "yes").await
     }
 
@@ -162,7 +162,7 @@ pub(crate) struct Scene {
 impl Scene {
     /// Creates a protected single-replica workload whose pods become ready after `ready_after`. A terminating pod
     /// keeps serving until the endpoints have been updated.
-    pub(crate) async fn set(ns: &Namespace, ready_after: Duration, policy_spec: &str) -> anyhow::Result<Self> {
+    pub(crate) async fn create(ns: &Namespace, ready_after: Duration, policy_spec: &str) -> anyhow::Result<Self> {
         ns.nodes(2).await?;
         let web = ns.web("web").ready_after(ready_after).pre_stop(PRE_STOP).create().await?;
         ns.apply(&policy("web", policy_spec)).await?;
@@ -170,7 +170,7 @@ impl Scene {
         protected(ns, "web").await?;
         let victim = web.only_pod().await?;
         let load = ns.load("web", 50).await?;
-        load.ok(20, SOON).await?;
+        load.wait_for_successes(20, SOON).await?;
         Ok(Self { web, victim, load })
     }
 
@@ -180,13 +180,13 @@ impl Scene {
     }
 
     /// Waits until the pod's EvictionHold exists.
-    pub(crate) async fn recorded(&self, ns: &Namespace) -> anyhow::Result<Value> {
+    pub(crate) async fn wait_for_hold(&self, ns: &Namespace) -> anyhow::Result<Value> {
         let what = format!("the hold of {} is recorded", self.victim.name);
         ns.eventually(&what, SOON, async || hold_of(ns, &self.victim).await).await
     }
 
     /// Waits until Belay has restarted the Deployment.
-    pub(crate) async fn restarted(&self, ns: &Namespace) -> anyhow::Result<()> {
+    pub(crate) async fn wait_for_restart(&self, ns: &Namespace) -> anyhow::Result<()> {
         ns.eventually("the Deployment is restarted", PATIENCE, async || {
             let count = restarts(ns, "web").await?;
             ensure!(count == 1, "{count} restarts");
@@ -196,7 +196,7 @@ impl Scene {
     }
 
     /// Checks that the pod was handed over with one restart, and that no request failed.
-    pub(crate) async fn handed_over(self, ns: &Namespace) -> anyhow::Result<()> {
+    pub(crate) async fn ensure_handed_over(self, ns: &Namespace) -> anyhow::Result<()> {
         let hold = hold_in_phase(ns, &self.victim, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
         ensure!(self.web.only_pod().await?.node != self.victim.node, "the replacement is on the drained node");

@@ -9,34 +9,34 @@ use crate::faults::stage::{PATIENCE, Scene, fault, finally, scale};
 use crate::support::{SOON, evict};
 
 #[test]
-fn an_eviction_is_held_whichever_replica_does_not_answer_while_it_is_still_an_endpoint() {
+fn standby_entry_holds_eviction_when_a_replica_hangs() {
     fault("standby", async |ns: &Namespace, belay: &Belay| {
-        let scene = Scene::set(ns, Duration::from_secs(1), "").await?;
+        let scene = Scene::create(ns, Duration::from_secs(1), "").await?;
         ns.quota(1).await?;
         // The API server reuses its last connection, so one of the two requests below reaches the paused replica.
         let mut refusals = vec![evict(ns, &scene.victim.name).await?.context("an eviction was allowed")?];
         for replica in belay.webhook_pods().await? {
-            belay.whole(PATIENCE).await?;
-            belay.in_endpoints(SOON).await?;
+            belay.wait_until_available(PATIENCE).await?;
+            belay.wait_for_endpoints(SOON).await?;
             let _silent = Paused::stop(&replica)?;
             refusals.push(evict(ns, &scene.victim.name).await?.context("an eviction was allowed")?);
         }
         ensure!(refusals.iter().any(|refusal| refusal.contains(".eviction.hold")), "no standby used: {refusals:#?}");
         ns.thaw().await?;
-        scene.handed_over(ns).await
+        scene.ensure_handed_over(ns).await
     });
 }
 
 #[test]
-fn a_budget_holds_a_single_pod_while_no_webhook_answers_and_its_handover_begins_by_itself() {
+fn pdb_and_on_doom_hand_over_a_pod_without_a_webhook() {
     fault("budget", async |ns: &Namespace, belay: &Belay| {
-        let scene = Scene::set(ns, Duration::from_secs(1), "trigger: OnDoom").await?;
+        let scene = Scene::create(ns, Duration::from_secs(1), "trigger: OnDoom").await?;
         ns.kubectl(["create", "poddisruptionbudget", "web", "--selector=app=web", "--min-available=1"]).ok().await?;
         let body = async {
             scale(ns, belay, "webhook", 0).await?;
             let exit = scene.drain(ns).await?.exit(PATIENCE).await?;
             ensure!(exit.success() && exit.text().contains("disruption budget"), "{exit}");
-            scene.handed_over(ns).await
+            scene.ensure_handed_over(ns).await
         };
         finally(Box::pin(body), scale(ns, belay, "webhook", 2)).await
     });

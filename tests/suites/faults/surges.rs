@@ -7,7 +7,7 @@ use anyhow::{Context as _, ensure};
 use belay_e2e::tools::Running;
 use belay_e2e::world::{Belay, Namespace, PodInfo};
 
-use crate::faults::stage::{CONTROLLER, PATIENCE, Right, fault, finally};
+use crate::faults::stage::{CONTROLLER, PATIENCE, RevokedPermission, fault, finally};
 use crate::handover::scene::{Scene, spread, web};
 use crate::handover::surge::{up_and_back, written_by_belay};
 use crate::support::{hold_in_phase, hold_of};
@@ -19,10 +19,10 @@ const SLOW: Duration = Duration::from_secs(6);
 const SLOWER: Duration = Duration::from_secs(13);
 
 /// The permission to raise and restore the replica count.
-const NUMBERS: (&str, &str) = ("patch", "deployments.apps");
+const PATCH_DEPLOYMENTS: (&str, &str) = ("patch", "deployments.apps");
 
 /// The permission to update a hold's status, which is required to release it.
-const HOLDS: (&str, &str) = ("patch", "evictionholds.belay.dev/status");
+const PATCH_HOLD_STATUS: (&str, &str) = ("patch", "evictionholds.belay.dev/status");
 
 /// A workload with three pods, one of which is about to be evicted.
 struct Surge<'a> {
@@ -32,9 +32,9 @@ struct Surge<'a> {
 }
 
 impl<'a> Surge<'a> {
-    async fn set(ns: &'a Namespace, ready_after: Duration) -> anyhow::Result<Self> {
+    async fn create(ns: &'a Namespace, ready_after: Duration) -> anyhow::Result<Self> {
         ns.nodes(3).await?;
-        let scene = Scene::set(spread(web(ns, 3).ready_after(ready_after)), "handover: Scale").await?;
+        let scene = Scene::create(spread(web(ns, 3).ready_after(ready_after)), "handover: Scale").await?;
         ns.nodes(1).await?;
         let victim = scene.pods.first().context("no pod")?.clone();
         Ok(Self { ns, scene, victim })
@@ -45,7 +45,7 @@ impl<'a> Surge<'a> {
     }
 
     /// Waits until the surge pod exists and its readiness equals `ready`.
-    async fn stand_in(&self, ready: bool) -> anyhow::Result<PodInfo> {
+    async fn wait_for_surge_pod(&self, ready: bool) -> anyhow::Result<PodInfo> {
         self.ns
             .eventually(&format!("a surge pod with ready: {ready}"), PATIENCE, async || {
                 let pods = self.scene.web.pods().await?;
@@ -76,7 +76,7 @@ impl<'a> Surge<'a> {
     }
 
     /// Checks that the drain completes, only the held pod was removed, and availability never dropped.
-    async fn ends_well(self, drain: Running) -> anyhow::Result<()> {
+    async fn ensure_completed(self, drain: Running) -> anyhow::Result<()> {
         let exit = drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
         let hold = hold_in_phase(self.ns, &self.victim, "Completed").await?;
@@ -91,10 +91,10 @@ impl<'a> Surge<'a> {
 }
 
 #[test]
-fn a_leader_killed_before_it_could_raise_the_number_raises_it_once_when_it_is_back() {
+fn leader_killed_before_scaling_up_scales_up_once() {
     fault("surge-recorded", async |ns: &Namespace, belay: &Belay| {
-        let surge = Surge::set(ns, SLOW).await?;
-        let right = Right::take(ns, "controller", NUMBERS.0, NUMBERS.1).await?;
+        let surge = Surge::create(ns, SLOW).await?;
+        let right = RevokedPermission::revoke(ns, "controller", PATCH_DEPLOYMENTS.0, PATCH_DEPLOYMENTS.1).await?;
         let body = async {
             let drain = surge.drain().await?;
             surge.refused_again().await?;
@@ -102,53 +102,53 @@ fn a_leader_killed_before_it_could_raise_the_number_raises_it_once_when_it_is_ba
             belay.kill(&belay.leader().await?)?;
             Ok(drain)
         };
-        let drain = finally(body, right.give_back()).await?;
-        surge.ends_well(drain).await
+        let drain = finally(body, right.restore()).await?;
+        surge.ensure_completed(drain).await
     });
 }
 
 #[test]
-fn the_standby_goes_on_with_a_surge_whose_stand_in_is_starting() {
+fn standby_resumes_a_surge_whose_pod_is_starting() {
     fault("surge-starting", async |ns: &Namespace, belay: &Belay| {
-        let surge = Surge::set(ns, SLOW).await?;
+        let surge = Surge::create(ns, SLOW).await?;
         let drain = surge.drain().await?;
         surge.scene.surged().await?;
-        surge.stand_in(false).await?;
+        surge.wait_for_surge_pod(false).await?;
         let lost = belay.leader().await?;
-        belay.lose(&lost).await?;
-        surge.ends_well(drain).await?;
+        belay.force_delete(&lost).await?;
+        surge.ensure_completed(drain).await?;
         ensure!(belay.leader().await?.name != lost.name, "the lost pod still leads");
         Ok(())
     });
 }
 
 #[test]
-fn a_leader_killed_when_the_stand_in_is_available_lets_the_victim_go_when_it_is_back() {
+fn leader_killed_with_surge_pod_available_releases_the_hold() {
     fault("surge-available", async |ns: &Namespace, belay: &Belay| {
-        let surge = Surge::set(ns, SLOWER).await?;
+        let surge = Surge::create(ns, SLOWER).await?;
         let drain = surge.drain().await?;
         surge.scene.surged().await?;
         // The leader sees that the pod can be released but cannot write. This is the only external way to stop it at
         // this point.
-        let right = Right::take(ns, "controller", NUMBERS.0, NUMBERS.1).await?;
+        let right = RevokedPermission::revoke(ns, "controller", PATCH_DEPLOYMENTS.0, PATCH_DEPLOYMENTS.1).await?;
         let body = async {
-            surge.stand_in(true).await?;
+            surge.wait_for_surge_pod(true).await?;
             surge.refused_again().await?;
             belay.kill(&belay.leader().await?)?;
             Ok(())
         };
-        finally(body, right.give_back()).await?;
-        surge.ends_well(drain).await
+        finally(body, right.restore()).await?;
+        surge.ensure_completed(drain).await
     });
 }
 
 #[test]
-fn a_leader_killed_with_the_scale_back_written_and_the_hold_still_open_ends_both_when_it_is_back() {
+fn leader_killed_after_scaling_back_completes_the_hold() {
     fault("surge-released", async |ns: &Namespace, belay: &Belay| {
-        let surge = Surge::set(ns, SLOWER).await?;
+        let surge = Surge::create(ns, SLOWER).await?;
         let drain = surge.drain().await?;
         surge.scene.surged().await?;
-        let right = Right::take(ns, "controller", HOLDS.0, HOLDS.1).await?;
+        let right = RevokedPermission::revoke(ns, "controller", PATCH_HOLD_STATUS.0, PATCH_HOLD_STATUS.1).await?;
         let body = async {
             ns.eventually("the replica count is restored", PATIENCE, async || {
                 let written = written_by_belay(ns, "deployments", "replicas")?;
@@ -161,7 +161,7 @@ fn a_leader_killed_with_the_scale_back_written_and_the_hold_still_open_ends_both
             ensure!(hold["status"]["releasedAt"].is_null(), "{hold}");
             Ok(())
         };
-        finally(body, right.give_back()).await?;
-        surge.ends_well(drain).await
+        finally(body, right.restore()).await?;
+        surge.ensure_completed(drain).await
     });
 }

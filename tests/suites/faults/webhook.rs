@@ -30,9 +30,9 @@ use crate::support::{SOON, holds, restarts};
 const FAILED_OPEN: &str = "apiserver_admission_webhook_fail_open_count{name=\"eviction.hold.belay.dev\"";
 
 #[test]
-fn a_drain_is_held_while_the_replica_that_answered_it_is_killed_twice() {
+fn drain_is_held_while_the_responding_replica_is_killed_twice() {
     fault("replicas-killed", async |ns: &Namespace, belay: &Belay| {
-        let scene = Scene::set(ns, Duration::from_secs(16), "").await?;
+        let scene = Scene::create(ns, Duration::from_secs(16), "").await?;
         let unheld = failed_open(ns).await?;
         let mut before = held_by(belay).await?;
         let drain = scene.drain(ns).await?;
@@ -52,12 +52,12 @@ fn a_drain_is_held_while_the_replica_that_answered_it_is_killed_twice() {
         ensure!(exit.success(), "{exit}");
         let unheld = failed_open(ns).await? - unheld;
         ensure!(unheld == 0.0, "{unheld} tries met the dead replica before its endpoint had left: {exit}");
-        scene.handed_over(ns).await
+        scene.ensure_handed_over(ns).await
     });
 }
 
 #[test]
-fn evictions_go_unanswered_only_until_the_endpoint_of_a_killed_replica_has_left() {
+fn evictions_fail_open_only_until_the_dead_endpoint_is_removed() {
     /// Concurrent clients, so that the API server keeps connections to both replicas.
     const AT_ONCE: usize = 4;
     /// Additional clients after the replica restarts, which force the API server to open new connections.
@@ -65,16 +65,16 @@ fn evictions_go_unanswered_only_until_the_endpoint_of_a_killed_replica_has_left(
     /// The interval between each client's requests.
     const EVERY: Duration = Duration::from_millis(20);
     /// The tolerance between when this test and the proxy observe an endpoint change, on a loaded machine.
-    const HEARSAY: Duration = Duration::from_secs(1);
+    const TOLERANCE: Duration = Duration::from_secs(1);
 
     fault("endpoint-leaves", async |ns: &Namespace, belay: &Belay| {
-        let scene = Scene::set(ns, Duration::from_secs(1), "").await?;
+        let scene = Scene::create(ns, Duration::from_secs(1), "").await?;
         let asked = Arc::new(Mutex::new(Vec::new()));
         let mut askers = JoinSet::new();
         let mut ask = |count: usize| {
             for _ in 0..count {
                 let (client, namespace, pod) = (ns.client(), ns.name().to_owned(), scene.victim.name.clone());
-                askers.spawn(ask_again_and_again(client, namespace, pod, EVERY, asked.clone()));
+                askers.spawn(send_dry_run_evictions(client, namespace, pod, EVERY, asked.clone()));
             }
         };
         let answers = async |more: usize| {
@@ -90,7 +90,7 @@ fn evictions_go_unanswered_only_until_the_endpoint_of_a_killed_replica_has_left(
         answers(200).await?;
         let pods = belay.webhook_pods().await?;
         let killed = pods.first().context("no webhook replica")?;
-        let left = Left::follow(ns, killed);
+        let left = EndpointRemoval::follow(ns, killed);
         let at = Instant::now();
         kill_and_await(ns, belay, killed).await?;
         let left = left.at(ns).await?;
@@ -109,7 +109,7 @@ fn evictions_go_unanswered_only_until_the_endpoint_of_a_killed_replica_has_left(
         let window = left.duration_since(at);
         eprintln!("{meanwhile} evictions asked for in the {window:.0?} between death and leaving; unheld: {unheld:?}");
         let wrong: Vec<_> =
-            unheld.iter().filter(|one| one.begun < at - HEARSAY || one.begun > left + HEARSAY).collect();
+            unheld.iter().filter(|one| one.begun < at - TOLERANCE || one.begun > left + TOLERANCE).collect();
         ensure!(wrong.is_empty(), "unheld with the endpoint gone: {wrong:?}");
         ensure!(restarts(ns, "web").await? == 0, "a dry run restarted the Deployment");
         Ok(())
@@ -117,9 +117,9 @@ fn evictions_go_unanswered_only_until_the_endpoint_of_a_killed_replica_has_left(
 }
 
 #[test]
-fn without_any_webhook_replica_a_drain_goes_through_and_hears_nothing_of_belay() {
+fn drain_succeeds_silently_without_any_webhook_replica() {
     fault("absent", async |ns: &Namespace, belay: &Belay| {
-        let scene = Scene::set(ns, Duration::from_secs(1), "").await?;
+        let scene = Scene::create(ns, Duration::from_secs(1), "").await?;
         let body = async {
             scale(ns, belay, "webhook", 0).await?;
             let exit = scene.drain(ns).await?.exit(PATIENCE).await?;
@@ -170,12 +170,12 @@ pub(crate) async fn failed_open(ns: &Namespace) -> anyhow::Result<f64> {
 }
 
 /// A watch for the time at which a pod's endpoint is removed from its Service.
-struct Left {
+struct EndpointRemoval {
     at: Arc<Mutex<Option<Instant>>>,
     _task: AbortOnDropHandle<()>,
 }
 
-impl Left {
+impl EndpointRemoval {
     fn follow(ns: &Namespace, pod: &PodInfo) -> Self {
         let at = Arc::new(Mutex::new(None));
         let slices: Api<EndpointSlice> = Api::namespaced(ns.client(), SYSTEM);
@@ -186,7 +186,7 @@ impl Left {
             while let Some(change) = stream.next().await {
                 let Change::Applied(slice) = change else { continue };
                 let port = slice.ports.iter().flatten().find_map(|port| port.name.clone()).unwrap_or_default();
-                let all = endpoints::of_slices(std::iter::once(&slice), &port);
+                let all = endpoints::from_slices(std::iter::once(&slice), &port);
                 if !all.iter().any(|endpoint| endpoint.pod == name && endpoint.ready) {
                     tracing::debug!(slice = slice.name_any(), "the endpoint has left");
                     found.lock().get_or_insert_with(Instant::now);
@@ -214,18 +214,18 @@ enum Answer {
 }
 
 #[derive(Debug)]
-struct Asked {
+struct Attempt {
     begun: Instant,
     answer: Answer,
 }
 
 /// Sends dry-run evictions repeatedly. Belay evaluates them like real ones, and reports its decision in a warning.
-async fn ask_again_and_again(
+async fn send_dry_run_evictions(
     client: Client,
     namespace: String,
     pod: String,
     every: Duration,
-    asked: Arc<Mutex<Vec<Asked>>>,
+    asked: Arc<Mutex<Vec<Attempt>>>,
 ) {
     let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}/eviction?dryRun=All");
     let metadata = json!({ "name": pod, "namespace": namespace });
@@ -249,6 +249,6 @@ async fn ask_again_and_again(
             }
             _ => Answer::Refused,
         };
-        asked.lock().push(Asked { begun, answer });
+        asked.lock().push(Attempt { begun, answer });
     }
 }

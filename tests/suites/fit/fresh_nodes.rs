@@ -8,7 +8,7 @@ use belay_e2e::world::{Namespace, test_alone};
 use serde_json::{Value, json};
 
 use crate::fit::scene::{
-    CPUS, GPU, GPUS, answer, belay, claim_template, documents, items, milli, node, prepare, settled, text, workload,
+    CPUS, GPU, GPUS, belay, belay_json, claim_template, documents, items, milli, node, prepare, settled, text, workload,
 };
 
 /// The kinds that a dump must contain to give the same results as the live cluster.
@@ -17,7 +17,7 @@ const KINDS: &str = "nodes,pods,namespaces,daemonsets,limitranges,runtimeclasses
 
 /// The resources that a pod uses on a node.
 #[derive(Debug, PartialEq, Eq)]
-struct Taken {
+struct Usage {
     cpu: i64,
     memory: i64,
     /// Claim, request, driver and admin access. Omits the device name, which depends on the scheduling order.
@@ -29,17 +29,17 @@ fn device(claim: &Value, of: &Value) -> (String, String, String, bool) {
 }
 
 /// Returns the pods of a node template.
-fn predicted(template: &Value) -> BTreeMap<String, Taken> {
+fn predicted(template: &Value) -> BTreeMap<String, Usage> {
     let pods = items(&template["pods"]).map(|pod| {
         let devices = items(&pod["devices"]).map(|one| device(&one["claim"], one)).collect();
         let (cpu, memory) = (milli(&pod["requests"]["cpu"]), milli(&pod["requests"]["memory"]));
-        (text(&pod["pod"]).to_owned(), Taken { cpu, memory, devices })
+        (text(&pod["pod"]).to_owned(), Usage { cpu, memory, devices })
     });
     pods.collect()
 }
 
 /// Returns the DaemonSet pods on a node.
-async fn carried(ns: &Namespace, node: &str) -> anyhow::Result<BTreeMap<String, Taken>> {
+async fn daemon_set_pods(ns: &Namespace, node: &str) -> anyhow::Result<BTreeMap<String, Usage>> {
     let (pods, claims) = (ns.list("pods").await?, ns.list("resourceclaims").await?);
     let mut carried = BTreeMap::new();
     for pod in pods.iter().filter(|pod| pod["spec"]["nodeName"] == node) {
@@ -55,7 +55,7 @@ async fn carried(ns: &Namespace, node: &str) -> anyhow::Result<BTreeMap<String, 
             devices.extend(items(results).map(|result| device(&status["name"], result)));
         }
         if owner["kind"] == "DaemonSet" {
-            let taken = Taken { cpu: asked("cpu"), memory: asked("memory"), devices };
+            let taken = Usage { cpu: asked("cpu"), memory: asked("memory"), devices };
             carried.insert(format!("{}/{}", ns.name(), text(&owner["name"])), taken);
         }
     }
@@ -63,7 +63,7 @@ async fn carried(ns: &Namespace, node: &str) -> anyhow::Result<BTreeMap<String, 
 }
 
 /// Creates one full node and three pending pods.
-async fn set(ns: &Namespace) -> anyhow::Result<()> {
+async fn set_up(ns: &Namespace) -> anyhow::Result<()> {
     prepare(ns).await?;
     let large = "device.capacity['gpu.example.com'].memory.compareTo(quantity('40Gi')) >= 0";
     let small =
@@ -88,12 +88,12 @@ async fn set(ns: &Namespace) -> anyhow::Result<()> {
 
 /// Runs a command on the live cluster, a snapshot and a kubectl dump. Checks that the results match, and returns one.
 async fn same_from_all(ns: &Namespace, command: &str) -> anyhow::Result<Value> {
-    let live = answer(ns, &[command], "").await?;
+    let live = belay_json(ns, &[command], "").await?;
     ensure!(live["unread"] == json!([]) && live["unpredictable"] == json!([]), "{live:#}");
     let snapshot = belay(ns, &["snapshot"], "").await?.stdout();
     let dump = ns.cluster().kubectl(["get", KINDS, "-A", "-o", "yaml"]).output().await?.stdout();
     for (from, input) in [("a snapshot", snapshot), ("a dump", dump)] {
-        let mut same = answer(ns, &[command, "--from", "-"], &input).await?;
+        let mut same = belay_json(ns, &[command, "--from", "-"], &input).await?;
         if from == "a dump" {
             // A dump does not show which kinds have no objects.
             same["unread"] = json!([]);
@@ -104,9 +104,9 @@ async fn same_from_all(ns: &Namespace, command: &str) -> anyhow::Result<Value> {
 }
 
 #[test]
-fn the_nodes_that_come_carry_what_was_predicted_and_are_as_many_as_the_pods_need() {
+fn new_nodes_match_the_predicted_template_and_count() {
     test_alone("fresh", async |ns: &Namespace| {
-        set(ns).await?;
+        set_up(ns).await?;
         let templates = same_from_all(ns, "template").await?;
         let template = &templates["templates"][0];
         let missing: Vec<_> = items(&template["pods"]).filter(|pod| pod["missing"] == true).collect();
@@ -126,11 +126,11 @@ fn the_nodes_that_come_carry_what_was_predicted_and_are_as_many_as_the_pods_need
             let name = node(ns, expected.len()).await?;
             let (nodes, _) = settled(ns, "train", (2 + come, 3 - come)).await?;
             ensure!(nodes.get(&name) == Some(&1), "{nodes:?}");
-            let carried = carried(ns, &name).await?;
+            let carried = daemon_set_pods(ns, &name).await?;
             ensure!(carried == expected, "{name} has {carried:#?}\nexpected {expected:#?}");
             let left = CPUS * 1000 - carried.values().map(|taken| taken.cpu).sum::<i64>();
             ensure!(milli(&template["free"]["cpu"]) == left, "{left}m are left: {template:#}");
-            let fit = answer(ns, &["fit"], "").await?;
+            let fit = belay_json(ns, &["fit"], "").await?;
             let lacking = fit["freshNodes"][0]["count"].as_u64().unwrap_or_default();
             ensure!(lacking == 3 - come as u64, "with {come} of the nodes: {fit:#}");
         }

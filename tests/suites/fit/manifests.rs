@@ -7,7 +7,7 @@ use belay_e2e::world::{Namespace, test_alone};
 use serde_json::{Value, json};
 
 use crate::fit::scene::{
-    SOON, answer, belay, claim_template, documents, items, node, prepare, settled, text, workload,
+    SOON, belay, belay_json, claim_template, documents, items, node, prepare, settled, text, workload,
 };
 
 /// The minimal configuration. Belay is not installed in this cluster.
@@ -15,23 +15,23 @@ const CONFIG: &str = "certs: {secretName: ca, dnsNames: [b]}\nwebhookConfigurati
 
 /// Runs `belay explain pod` with additional arguments, and returns the JSON and text output.
 async fn explained(ns: &Namespace, pod: &str, more: &[&str]) -> anyhow::Result<(Value, String)> {
-    let config = ns.cluster().control_plane().folder().join("config.yaml");
+    let config = ns.cluster().control_plane().work_dir().join("config.yaml");
     std::fs::write(&config, CONFIG)?;
     let config = config.display().to_string();
     let args = [&["explain", "pod", pod, "--config", &config], more].concat();
-    Ok((answer(ns, &args, "").await?, belay(ns, &args, "").await?.stdout()))
+    Ok((belay_json(ns, &args, "").await?, belay(ns, &args, "").await?.stdout()))
 }
 
-async fn a_pending_pod_is_explained_by_what_fit_says(ns: &Namespace, pod: &str) -> anyhow::Result<()> {
+async fn ensure_explain_includes_fit(ns: &Namespace, pod: &str) -> anyhow::Result<()> {
     let (json, words) = explained(ns, pod, &[]).await?;
-    let fit = answer(ns, &["fit", pod], "").await?;
+    let fit = belay_json(ns, &["fit", pod], "").await?;
     ensure!(json["fit"] == fit && fit["pods"][0]["pendingBecause"][0]["reason"] == "Resources", "{json:#}\n{fit:#}");
     ensure!(words.contains(&belay(ns, &["fit", pod], "").await?.stdout()), "{words}");
     ensure!(words.contains("fits on a new node in pool gpu"), "{words}");
     Ok(())
 }
 
-async fn who_may_read_less_is_told_what_is_missing(ns: &Namespace, pod: &str) -> anyhow::Result<()> {
+async fn ensure_missing_permissions_are_reported(ns: &Namespace, pod: &str) -> anyhow::Result<()> {
     let commands = [
         "create role pods --verb=get,list --resource=pods",
         "create rolebinding dev --role=pods --user=dev",
@@ -47,8 +47,9 @@ async fn who_may_read_less_is_told_what_is_missing(ns: &Namespace, pod: &str) ->
     let why: Vec<_> = words.lines().filter(|line| line.starts_with("Not read: where the pod would fit")).collect();
     ensure!(matches!(*why, [line] if line.contains("nodes is forbidden")), "{words}");
 
-    let fit =
-        ns.eventually("operator to be authorized", SOON, async || answer(ns, &["fit", "--as=operator"], "").await).await?;
+    let fit = ns
+        .eventually("operator to be authorized", SOON, async || belay_json(ns, &["fit", "--as=operator"], "").await)
+        .await?;
     let slices = items(&fit["unread"]).find(|unread| unread["kind"] == "ResourceSlice");
     ensure!(slices.is_some_and(|unread| text(&unread["message"]).contains("is forbidden")), "{fit:#}");
 
@@ -66,14 +67,14 @@ async fn who_may_read_less_is_told_what_is_missing(ns: &Namespace, pod: &str) ->
 }
 
 #[test]
-fn the_pods_of_a_manifest_run_where_fit_said_and_those_that_wait_are_explained() {
+fn manifest_pods_run_where_predicted_and_pending_are_explained() {
     test_alone("manifest", async |ns: &Namespace| {
         prepare(ns).await?;
         let first = node(ns, 0).await?;
         // Two pods fill a three-GPU node only with the requests and overhead that admission adds.
         let serve = workload("serve", Some(5), "one", &json!({"runtimeClassName": "sandbox"}));
         let manifest = documents(&[claim_template("one", &json!({})), serve]);
-        let fit = answer(ns, &["fit", "-n", ns.name(), "-f", "-"], &manifest).await?;
+        let fit = belay_json(ns, &["fit", "-n", ns.name(), "-f", "-"], &manifest).await?;
         let mut places: BTreeMap<&str, usize> = BTreeMap::new();
         items(&fit["pods"]).for_each(|pod| *places.entry(text(&pod["on"])).or_default() += 1);
         ensure!(places == [(&*first, 2), ("gpu (new 1)", 2), ("gpu (new 2)", 1)].into(), "{fit:#}");
@@ -82,8 +83,8 @@ fn the_pods_of_a_manifest_run_where_fit_said_and_those_that_wait_are_explained()
         ns.apply(&manifest).await?;
         let (_, pending) = settled(ns, "serve", (2, 3)).await?;
         let pod = format!("{}/{}", ns.name(), pending.first().context("no pod is pending")?);
-        a_pending_pod_is_explained_by_what_fit_says(ns, &pod).await?;
-        who_may_read_less_is_told_what_is_missing(ns, &pod).await?;
+        ensure_explain_includes_fit(ns, &pod).await?;
+        ensure_missing_permissions_are_reported(ns, &pod).await?;
 
         node(ns, 0).await?;
         settled(ns, "serve", (4, 1)).await?;

@@ -158,12 +158,12 @@ pub(crate) fn milli(amount: &Value) -> i64 {
 /// Runs the CLI as cluster administrator, with `input` on standard input.
 pub(crate) async fn belay(ns: &Namespace, args: &[&str], input: &str) -> anyhow::Result<Exit> {
     let cluster = ns.cluster();
-    let tool = Tool::new(cluster.control_plane().spawner().clone(), &cluster.command_line().await?, args);
+    let tool = Tool::new(cluster.control_plane().spawner().clone(), &cluster.belay_binary().await?, args);
     tool.env("KUBECONFIG", cluster.kubeconfig()).stdin(input).output().await
 }
 
 /// Like [`belay`], but returns the parsed JSON output.
-pub(crate) async fn answer(ns: &Namespace, args: &[&str], input: &str) -> anyhow::Result<Value> {
+pub(crate) async fn belay_json(ns: &Namespace, args: &[&str], input: &str) -> anyhow::Result<Value> {
     let exit = belay(ns, &[args, &["-o", "json"]].concat(), input).await?;
     ensure!(exit.success(), "{exit}");
     serde_json::from_str(&exit.stdout()).with_context(|| format!("no JSON: {exit}"))

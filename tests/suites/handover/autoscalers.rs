@@ -9,7 +9,7 @@ use belay_e2e::world::{Namespace, Workload};
 use crate::handover::scene::{Scene, handed_over, only_node, web};
 use crate::handover::stage::handover;
 use crate::handover::surge::{self, PATIENCE, written_by_belay};
-use crate::support::{SOON, condition, evict, evict_until_it_passes, holds, policy, protected};
+use crate::support::{SOON, condition, evict, evict_until_allowed, holds, policy, protected};
 
 /// Creates a HorizontalPodAutoscaler for Deployment `web`. There is no metrics server, so it only enforces its bounds.
 async fn autoscaler(ns: &Namespace, minimum: i32, maximum: i32) -> anyhow::Result<()> {
@@ -22,7 +22,7 @@ async fn autoscaler(ns: &Namespace, minimum: i32, maximum: i32) -> anyhow::Resul
 }
 
 /// Waits until the HorizontalPodAutoscaler has been reconciled.
-async fn at_work(ns: &Namespace, name: &str) -> anyhow::Result<()> {
+async fn wait_for_autoscaler(ns: &Namespace, name: &str) -> anyhow::Result<()> {
     ns.eventually(&format!("the autoscaler {name} is reconciled"), SOON, async || {
         let autoscaler = ns.get("horizontalpodautoscaler", name).await?;
         let able = autoscaler["status"]["conditions"].as_array().into_iter().flatten();
@@ -33,17 +33,17 @@ async fn at_work(ns: &Namespace, name: &str) -> anyhow::Result<()> {
 }
 
 /// Drains the Deployment's only node, and checks the writes to its autoscaler and the final state.
-async fn is_handed_over(scene: Scene<'_>, governor: &str, field: &str, minimum: i64) -> anyhow::Result<()> {
+async fn drain_and_check_handover(scene: Scene<'_>, governor: &str, field: &str, minimum: i64) -> anyhow::Result<()> {
     let ns = scene.ns;
     let node = only_node(&scene.pods)?;
     ns.nodes(2).await?;
     let drain = ns.drain(&node, &["--timeout=180s"]).await?;
     let record = surge::begun(ns, governor, "web").await?;
     ensure!(record["original"] == minimum && record["base"] == 3, "{record}");
-    surge::none(ns, "deployment", "web").await?;
+    surge::ensure_none(ns, "deployment", "web").await?;
     let exit = drain.exit(PATIENCE).await?;
     ensure!(exit.success(), "{exit}");
-    ns.eventually("the minimum is restored", SOON, async || surge::none(ns, governor, "web").await).await?;
+    ns.eventually("the minimum is restored", SOON, async || surge::ensure_none(ns, governor, "web").await).await?;
     let now = scene.at_rest().await?;
     scene.ensure_moved(&now, &[&node])?;
     for victim in &scene.pods {
@@ -56,36 +56,36 @@ async fn is_handed_over(scene: Scene<'_>, governor: &str, field: &str, minimum: 
     ensure!(replicas == [3], "replicas: {replicas:?}");
     let object = ns.get(governor, "web").await?;
     ensure!(object["spec"][field] == minimum, "{}", object["spec"]);
-    let most = scene.availability.most_staying();
+    let most = scene.availability.max_non_terminating();
     ensure!(most == 4, "there were up to {most} pods");
     scene.ensure_served().await
 }
 
 #[test]
-fn an_autoscalers_minimum_is_raised_and_put_back() {
+fn hpa_minimum_is_raised_and_restored() {
     handover("autoscaled", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let web = web(ns, 3).ready_after(Duration::from_secs(2)).create().await?;
         web.available(SOON).await?;
         // The workload has more replicas than the minimum, as after a scale-up.
         autoscaler(ns, 1, 8).await?;
-        at_work(ns, "web").await?;
-        let scene = governed(ns, web).await?;
-        is_handed_over(scene, "horizontalpodautoscalers", "minReplicas", 1).await
+        wait_for_autoscaler(ns, "web").await?;
+        let scene = protect_and_measure(ns, web).await?;
+        drain_and_check_handover(scene, "horizontalpodautoscalers", "minReplicas", 1).await
     });
 }
 
 #[test]
-fn a_scaled_objects_minimum_is_raised_and_put_back_and_its_autoscaler_left_alone() {
+fn scaled_object_minimum_is_raised_without_patching_its_hpa() {
     handover("keda", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let web = web(ns, 3).ready_after(Duration::from_secs(2)).create().await?;
         web.available(SOON).await?;
-        let keda = Keda::play(ns).await?;
+        let keda = Keda::start(ns).await?;
         keda.scaled_object("web", 3, 8).await?;
-        at_work(ns, "keda-hpa-web").await?;
-        let scene = governed(ns, web).await?;
-        is_handed_over(scene, "scaledobjects", "minReplicaCount", 3).await?;
+        wait_for_autoscaler(ns, "keda-hpa-web").await?;
+        let scene = protect_and_measure(ns, web).await?;
+        drain_and_check_handover(scene, "scaledobjects", "minReplicaCount", 3).await?;
         let written = written_by_belay(ns, "horizontalpodautoscalers", "minReplicas")?;
         ensure!(written.is_empty(), "{written:?}");
         ns.eventually("KEDA has restored the autoscaler's minimum", SOON, async || {
@@ -98,20 +98,20 @@ fn a_scaled_objects_minimum_is_raised_and_put_back_and_its_autoscaler_left_alone
 }
 
 /// Protects a workload and starts measuring its availability.
-async fn governed(ns: &Namespace, web: Workload) -> anyhow::Result<Scene<'_>> {
+async fn protect_and_measure(ns: &Namespace, web: Workload) -> anyhow::Result<Scene<'_>> {
     ns.apply(&policy("web", "handover: Scale")).await?;
     protected(ns, "web").await?;
-    Scene::of(ns, web).await
+    Scene::from_workload(ns, web).await
 }
 
 #[test]
-fn a_workload_at_its_autoscalers_maximum_is_let_go_with_a_word() {
+fn eviction_at_autoscaler_maximum_is_allowed_with_warning() {
     handover("at-maximum", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let web = web(ns, 3).create().await?;
         web.available(SOON).await?;
         autoscaler(ns, 3, 3).await?;
-        at_work(ns, "web").await?;
+        wait_for_autoscaler(ns, "web").await?;
         ns.apply(&policy("web", "handover: Scale")).await?;
         condition(ns, "web", "Protected", "False", "AutoscalerAtMaximum").await?;
         let pods = web.pods().await?;
@@ -127,16 +127,16 @@ fn a_workload_at_its_autoscalers_maximum_is_let_go_with_a_word() {
 }
 
 #[test]
-fn a_surge_goes_no_further_than_the_autoscalers_maximum() {
+fn surge_is_capped_at_autoscaler_maximum() {
     handover("below-maximum", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let web = web(ns, 3).ready_after(Duration::from_secs(1)).create().await?;
         web.available(SOON).await?;
         autoscaler(ns, 3, 4).await?;
-        at_work(ns, "web").await?;
+        wait_for_autoscaler(ns, "web").await?;
         ns.apply(&policy("web", "handover: Scale\nsurgeReplicas: 3")).await?;
         protected(ns, "web").await?;
-        let scene = Scene::of(ns, web).await?;
+        let scene = Scene::from_workload(ns, web).await?;
         let node = only_node(&scene.pods)?;
         ns.nodes(1).await?;
         ns.cordon(&node).await?;
@@ -151,19 +151,19 @@ fn a_surge_goes_no_further_than_the_autoscalers_maximum() {
 }
 
 #[test]
-fn an_evictor_that_asks_all_the_time_leaves_no_replica_too_many() {
+fn rapid_eviction_retries_leave_no_extra_replicas() {
     handover("eager", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let web = web(ns, 3).ready_after(Duration::from_secs(2)).create().await?;
         web.available(SOON).await?;
         autoscaler(ns, 3, 8).await?;
-        at_work(ns, "web").await?;
-        let scene = governed(ns, web).await?;
+        wait_for_autoscaler(ns, "web").await?;
+        let scene = protect_and_measure(ns, web).await?;
         let node = only_node(&scene.pods)?;
         ns.nodes(1).await?;
         ns.cordon(&node).await?;
         for victim in &scene.pods {
-            evict_until_it_passes(ns, victim).await?;
+            evict_until_allowed(ns, victim).await?;
         }
         let now = scene.at_rest().await?;
         scene.ensure_moved(&now, &[&node])?;

@@ -11,10 +11,10 @@ use crate::handover::surge::{PATIENCE, up_and_back, written_by_belay};
 use crate::support::{SOON, hold_of};
 
 #[test]
-fn an_uncordon_in_mid_surge_does_not_end_it() {
+fn uncordon_does_not_end_surge() {
     handover("uncordoned", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let scene = Scene::set(web(ns, 3).ready_after(Duration::from_secs(10)), "handover: Scale").await?;
+        let scene = Scene::create(web(ns, 3).ready_after(Duration::from_secs(10)), "handover: Scale").await?;
         let node = only_node(&scene.pods)?;
         ns.nodes(1).await?;
         let drain = ns.drain(&node, &[]).await?;

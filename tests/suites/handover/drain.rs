@@ -9,18 +9,20 @@ use belay_e2e::world::Namespace;
 use crate::handover::scene::{Scene, handed_over, only_node, spread, web};
 use crate::handover::stage::handover;
 use crate::handover::surge::{PATIENCE, up_and_back, written_by_belay};
-use crate::support::{SOON, asked_to_go, events_with, holds, ready_since};
+use crate::support::{SOON, deletion_requested_at, events_with, holds, ready_since};
 
 const SCALE: &str = "handover: Scale";
 
 #[test]
-fn one_of_three_pods_is_replaced_before_it_goes_and_the_scale_back_takes_it() {
+fn drained_pod_is_replaced_and_removed_by_scale_down() {
     handover("one-of-three", async |ns: &Namespace| {
         ns.nodes(3).await?;
-        let scene = Scene::set(spread(web(ns, 3).ready_after(Duration::from_secs(3))), SCALE).await?;
+        let scene = Scene::create(spread(web(ns, 3).ready_after(Duration::from_secs(3))), SCALE).await?;
         ns.nodes(1).await?;
         let node = scene.pods.first().context("no pod")?.node.clone();
-        let [victim] = scene.on(&[&node])[..] else { anyhow::bail!("expected exactly one pod on {node}") };
+        let [victim] = scene.original_pods_on(&[&node])[..] else {
+            anyhow::bail!("expected exactly one pod on {node}")
+        };
         let victim = victim.clone();
         let drain = ns.drain(&node, &["--timeout=120s"]).await?;
         let refusal = drain.line("admission webhook", SOON).await?;
@@ -31,7 +33,7 @@ fn one_of_three_pods_is_replaced_before_it_goes_and_the_scale_back_takes_it() {
         handed_over(ns, &victim).await?;
         let now = scene.at_rest().await?;
         scene.ensure_moved(&now, &[&node])?;
-        let most = scene.availability.most_staying();
+        let most = scene.availability.max_non_terminating();
         ensure!(most == 4, "there were up to {most} pods");
         let written = written_by_belay(ns, "deployments", "replicas")?;
         ensure!(written == up_and_back(3), "{written:?}");
@@ -45,17 +47,17 @@ fn one_of_three_pods_is_replaced_before_it_goes_and_the_scale_back_takes_it() {
 }
 
 #[test]
-fn three_pods_of_one_node_go_one_after_the_other_and_need_one_more_pod() {
+fn pods_on_one_node_move_in_turn_with_one_surge_replica() {
     handover("three-of-three", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let scene = Scene::set(web(ns, 3).ready_after(Duration::from_secs(2)), SCALE).await?;
+        let scene = Scene::create(web(ns, 3).ready_after(Duration::from_secs(2)), SCALE).await?;
         let node = only_node(&scene.pods)?;
         ns.nodes(2).await?;
         scene.drained(&node, "--timeout=180s").await?;
         for victim in &scene.pods {
             handed_over(ns, victim).await?;
         }
-        let most = scene.availability.most_staying();
+        let most = scene.availability.max_non_terminating();
         ensure!(most == 4, "there were up to {most} pods");
         let written = written_by_belay(ns, "deployments", "replicas")?;
         ensure!(written == up_and_back(3), "{written:?}");
@@ -64,10 +66,10 @@ fn three_pods_of_one_node_go_one_after_the_other_and_need_one_more_pod() {
 }
 
 #[test]
-fn two_nodes_that_are_drained_at_once_are_emptied_without_a_gap() {
+fn concurrent_drains_cause_no_downtime() {
     handover("two-drains", async |ns: &Namespace| {
         ns.nodes(3).await?;
-        let scene = Scene::set(spread(web(ns, 3).ready_after(Duration::from_secs(2))), SCALE).await?;
+        let scene = Scene::create(spread(web(ns, 3).ready_after(Duration::from_secs(2))), SCALE).await?;
         ns.nodes(2).await?;
         let nodes = [scene.pods[0].node.clone(), scene.pods[1].node.clone()];
         let (one, other) = tokio::try_join!(ns.drain(&nodes[0], &[]), ns.drain(&nodes[1], &[]))?;
@@ -85,15 +87,15 @@ fn two_nodes_that_are_drained_at_once_are_emptied_without_a_gap() {
 }
 
 #[test]
-fn surge_replicas_let_as_many_pods_go_at_a_time() {
+fn surge_replicas_sets_number_of_concurrent_handovers() {
     handover("surge-of-two", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let spec = "handover: Scale\nsurgeReplicas: 2";
-        let scene = Scene::set(web(ns, 3).ready_after(Duration::from_secs(2)), spec).await?;
+        let scene = Scene::create(web(ns, 3).ready_after(Duration::from_secs(2)), spec).await?;
         let node = only_node(&scene.pods)?;
         ns.nodes(2).await?;
         scene.drained(&node, "--timeout=180s").await?;
-        let most = scene.availability.most_staying();
+        let most = scene.availability.max_non_terminating();
         ensure!(most == 5, "there were up to {most} pods");
         let written = written_by_belay(ns, "deployments", "replicas")?;
         ensure!(
@@ -107,10 +109,10 @@ fn surge_replicas_let_as_many_pods_go_at_a_time() {
 }
 
 #[test]
-fn a_single_pod_is_handed_over_by_a_second_one() {
+fn single_replica_is_handed_over_to_surge_pod() {
     handover("one-of-one", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let scene = Scene::set(web(ns, 1).ready_after(Duration::from_secs(3)), SCALE).await?;
+        let scene = Scene::create(web(ns, 1).ready_after(Duration::from_secs(3)), SCALE).await?;
         let node = only_node(&scene.pods)?;
         ns.nodes(1).await?;
         let now = scene.drained(&node, "--timeout=120s").await?;
@@ -122,10 +124,10 @@ fn a_single_pod_is_handed_over_by_a_second_one() {
 }
 
 #[test]
-fn a_budget_that_allows_no_eviction_allows_one_where_a_stand_in_serves() {
+fn surge_pod_unblocks_pdb_that_allows_no_disruptions() {
     handover("budget", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let scene = Scene::set(web(ns, 3).ready_after(Duration::from_secs(2)), SCALE).await?;
+        let scene = Scene::create(web(ns, 3).ready_after(Duration::from_secs(2)), SCALE).await?;
         ns.apply(
             "apiVersion: policy/v1\nkind: PodDisruptionBudget\nmetadata: {name: web}\nspec: {minAvailable: 3, selector: \
              {matchLabels: {app: web}}}",
@@ -141,10 +143,10 @@ fn a_budget_that_allows_no_eviction_allows_one_where_a_stand_in_serves() {
 }
 
 #[test]
-fn a_stand_in_counts_only_after_min_ready_seconds() {
+fn surge_pod_counts_only_after_min_ready_seconds() {
     handover("min-ready", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let scene = Scene::set(web(ns, 1).min_ready_seconds(9), SCALE).await?;
+        let scene = Scene::create(web(ns, 1).min_ready_seconds(9), SCALE).await?;
         let node = only_node(&scene.pods)?;
         ns.nodes(1).await?;
         let victim = &scene.pods[0];
@@ -157,7 +159,10 @@ fn a_stand_in_counts_only_after_min_ready_seconds() {
         let exit = drain.exit(SOON).await?;
         ensure!(exit.success(), "{exit}");
         let now = scene.at_rest().await?;
-        let asked = leaving.as_ref().and_then(|victim| asked_to_go(&victim.pod)).context("the pod was not deleted")?;
+        let asked = leaving
+            .as_ref()
+            .and_then(|victim| deletion_requested_at(&victim.pod))
+            .context("the pod was not deleted")?;
         let ready = ready_since(&now[0].pod).context("the surge pod is not ready")?;
         let served = asked.duration_since(ready);
         // Both timestamps have a resolution of one second.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use belay_e2e::descheduler::Descheduler;
-use belay_e2e::evictions::{self, Asked, Table};
+use belay_e2e::evictions::{self, EvictionAttempts, Table};
 use belay_e2e::world::Namespace;
 
 use crate::handover::scene::{Scene, only_node, web};
@@ -22,12 +22,12 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const SLOW: Duration = Duration::from_secs(8);
 
 /// Checks that each original pod was handed over, and that `user` requested its eviction and was denied at first.
-async fn ensure_kept(scene: &Scene<'_>, user: &str) -> anyhow::Result<Vec<Asked>> {
+async fn ensure_held_then_handed_over(scene: &Scene<'_>, user: &str) -> anyhow::Result<Vec<EvictionAttempts>> {
     for victim in &scene.pods {
         let hold = hold_in_phase(scene.ns, victim, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "HandedOver" && hold["spec"]["evictor"] == user, "{hold}");
     }
-    let asked = evictions::asked(scene.ns)?;
+    let asked = evictions::attempts(scene.ns)?;
     println!("{}", Table(&asked));
     ensure!(asked.iter().all(|asked| asked.user == user && asked.deleted.is_none()), "{asked:#?}");
     for victim in &scene.pods {
@@ -39,25 +39,25 @@ async fn ensure_kept(scene: &Scene<'_>, user: &str) -> anyhow::Result<Vec<Asked>
 }
 
 #[test]
-fn kubectl_drain_asks_again_until_it_passes() {
+fn kubectl_drain_retries_until_eviction_is_allowed() {
     handover("kubectl", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let scene = Scene::set(web(ns, 1).ready_after(SLOW), "").await?;
+        let scene = Scene::create(web(ns, 1).ready_after(SLOW), "").await?;
         let node = only_node(&scene.pods)?;
         ns.nodes(1).await?;
         let exit = ns.drain(&node, &["--timeout=120s"]).await?.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
-        let asked = ensure_kept(&scene, "belay-admin").await?;
+        let asked = ensure_held_then_handed_over(&scene, "belay-admin").await?;
         ensure!(asked[0].agent.starts_with("kubectl"), "{asked:?}");
         scene.ensure_served().await
     });
 }
 
 #[test]
-fn the_descheduler_comes_again_at_its_next_look() {
+fn descheduler_retries_in_its_next_cycle() {
     handover("descheduler", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let scene = Scene::set(web(ns, 3).ready_after(SLOW), "handover: Scale").await?;
+        let scene = Scene::create(web(ns, 3).ready_after(SLOW), "handover: Scale").await?;
         let node = only_node(&scene.pods)?;
         ns.nodes(2).await?;
         ns.kubectl(["taint", "node", &node, &format!("{TAINT}=:NoSchedule")]).ok().await?;
@@ -72,10 +72,10 @@ fn the_descheduler_comes_again_at_its_next_look() {
             .await?;
         scene.at_rest().await?;
         scene.ensure_moved(&now, &[&node])?;
-        let asked = ensure_kept(&scene, &Descheduler::user()).await?;
+        let asked = ensure_held_then_handed_over(&scene, &Descheduler::user()).await?;
         let log = descheduler.log()?;
         ensure!(log.contains("belay: holding"), "the descheduler's log does not contain the denial:\n{log}");
-        let (least, _) = asked[0].asked_again_after().context("the descheduler did not retry")?;
+        let (least, _) = asked[0].retry_intervals().context("the descheduler did not retry")?;
         ensure!(least.as_secs_f64() >= INTERVAL.as_secs_f64() - 1.0, "the descheduler retried after {least:#}");
         descheduler.stop().await;
         scene.ensure_served().await

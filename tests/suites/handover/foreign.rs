@@ -28,7 +28,7 @@ struct Surging<'a> {
 impl<'a> Surging<'a> {
     async fn begin(ns: &'a Namespace) -> anyhow::Result<Self> {
         ns.nodes(3).await?;
-        let scene = Scene::set(spread(web(ns, 3).ready_after(SLOW)), "handover: Scale").await?;
+        let scene = Scene::create(spread(web(ns, 3).ready_after(SLOW)), "handover: Scale").await?;
         let spec = scene.web.deployment().await?.spec;
         let file =
             json!({ "apiVersion": "apps/v1", "kind": "Deployment", "metadata": { "name": "web" }, "spec": spec });
@@ -57,7 +57,7 @@ impl<'a> Surging<'a> {
 }
 
 #[test]
-fn an_apply_that_resets_the_replicas_is_answered_once() {
+fn surge_is_renewed_after_apply_resets_replicas() {
     handover("reset-once", async |ns: &Namespace| {
         let surging = Surging::begin(ns).await?;
         ns.apply(&surging.file).await?;
@@ -74,7 +74,7 @@ fn an_apply_that_resets_the_replicas_is_answered_once() {
 }
 
 #[test]
-fn who_resets_the_replicas_twice_has_the_last_word() {
+fn second_replica_reset_ends_surge() {
     handover("reset-twice", async |ns: &Namespace| {
         let surging = Surging::begin(ns).await?;
         ns.apply(&surging.file).await?;
@@ -83,7 +83,7 @@ fn who_resets_the_replicas_twice_has_the_last_word() {
         ns.eventually("the hold is Reverted and the surge record is removed", SOON, async || {
             let hold = hold_of(ns, &surging.victim).await?;
             ensure!(hold["status"]["outcome"] == "Reverted", "{}", hold["status"]);
-            surge::none(ns, "deployment", "web").await
+            surge::ensure_none(ns, "deployment", "web").await
         })
         .await?;
         let exit = surging.drain.exit(PATIENCE).await?;
@@ -101,7 +101,7 @@ fn who_resets_the_replicas_twice_has_the_last_word() {
 }
 
 #[test]
-fn a_surge_goes_on_from_the_number_that_a_user_sets_meanwhile() {
+fn surge_continues_from_replica_count_set_by_user() {
     handover("scaled-meanwhile", async |ns: &Namespace| {
         let surging = Surging::begin(ns).await?;
         ns.nodes(2).await?;
@@ -111,7 +111,7 @@ fn a_surge_goes_on_from_the_number_that_a_user_sets_meanwhile() {
         ensure!(exit.success(), "{exit}");
         handed_over(ns, &surging.victim).await?;
         ns.eventually("the user's five replicas are there", PATIENCE, async || {
-            surge::none(ns, "deployment", "web").await?;
+            surge::ensure_none(ns, "deployment", "web").await?;
             let deployment = surging.scene.web.complete().await?;
             ensure!(deployment.spec.replicas == Some(5), "{:?}", deployment.spec.replicas);
             let pods = surging.scene.web.pods().await?;

@@ -19,11 +19,11 @@ const MANAGED: &str = "belay.dev/managed";
 const COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 
 #[test]
-fn an_uninstallation_in_mid_surge_puts_every_number_back() {
+fn uninstall_during_surge_restores_replica_counts() {
     let cluster = Cluster::start(Options::default()).unwrap();
     test_on(&cluster, "leaving", async |ns: &Namespace| {
         let other = cluster.namespace("leaving-keda").await?;
-        let keda = Keda::play(&other).await?;
+        let keda = Keda::start(&other).await?;
         let belay = cluster.install_belay(values()).await?;
         // The surge pods cannot be scheduled, so both surges last until the uninstall ends them.
         let (plain, governed) = (surging(ns).await?, surging(&other).await?);
@@ -44,8 +44,8 @@ fn an_uninstallation_in_mid_surge_puts_every_number_back() {
 
         belay.uninstall().await?;
         ns.eventually("everything is restored", PATIENCE, async || {
-            surge::none(ns, "deployment", "web").await?;
-            surge::none(&other, "scaledobjects", "web").await?;
+            surge::ensure_none(ns, "deployment", "web").await?;
+            surge::ensure_none(&other, "scaledobjects", "web").await?;
             let object = other.get("scaledobjects", "web").await?;
             ensure!(object["spec"]["minReplicaCount"] == 2, "{}", object["spec"]);
             let replicas = plain.deployment().await?.spec.replicas;

@@ -25,7 +25,7 @@ async fn taint(ns: &Namespace, node: &str, taint: &str) -> anyhow::Result<()> {
 }
 
 /// Creates a single-replica workload that Belay restarts when its node is being removed.
-async fn restarted(ns: &Namespace) -> anyhow::Result<(Workload, PodInfo)> {
+async fn single_replica_on_doom(ns: &Namespace) -> anyhow::Result<(Workload, PodInfo)> {
     ns.nodes(1).await?;
     let web = web(ns, 1).ready_after(Duration::from_secs(2)).create().await?;
     web.available(SOON).await?;
@@ -48,11 +48,11 @@ async fn moved(ns: &Namespace, web: &Workload, victim: &PodInfo) -> anyhow::Resu
 }
 
 #[test]
-fn a_cordon_alone_moves_a_single_pod_before_its_drain_comes() {
+fn cordon_moves_single_pod_before_drain() {
     handover("doom-restart", async |ns: &Namespace| {
-        let (web, victim) = restarted(ns).await?;
+        let (web, victim) = single_replica_on_doom(ns).await?;
         let load = ns.load("web", 50).await?;
-        load.ok(20, SOON).await?;
+        load.wait_for_successes(20, SOON).await?;
         ns.cordon(&victim.node).await?;
         moved(ns, &web, &victim).await?;
         let exit = ns.drain(&victim.node, &["--timeout=60s"]).await?.exit(SOON).await?;
@@ -65,11 +65,11 @@ fn a_cordon_alone_moves_a_single_pod_before_its_drain_comes() {
 }
 
 #[test]
-fn a_cordon_alone_moves_three_pods_one_after_the_other() {
+fn cordon_moves_three_pods_in_turn() {
     handover("doom-scale", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let spec = "handover: Scale\ntrigger: OnDoom";
-        let scene = Scene::set(web(ns, 3).ready_after(Duration::from_secs(2)), spec).await?;
+        let scene = Scene::create(web(ns, 3).ready_after(Duration::from_secs(2)), spec).await?;
         let node = only_node(&scene.pods)?;
         ns.nodes(2).await?;
         ns.cordon(&node).await?;
@@ -93,24 +93,24 @@ fn a_cordon_alone_moves_three_pods_one_after_the_other() {
 }
 
 #[test]
-fn five_toggles_of_the_soft_taint_start_nothing() {
+fn soft_taint_starts_no_handover() {
     handover("doom-soft", async |ns: &Namespace| {
-        let (web, pod) = restarted(ns).await?;
+        let (web, pod) = single_replica_on_doom(ns).await?;
         let generation = web.deployment().await?.metadata.generation;
         // Each taint outlasts `signalStability`, so only its kind can prevent a handover.
         for _ in 0..5 {
             taint(ns, &pod.node, &format!("{SOFT}=1:PreferNoSchedule")).await?;
-            untouched(ns, &web, &pod, generation, STABILITY + Duration::from_secs(1)).await?;
+            ensure_unchanged(ns, &web, &pod, generation, STABILITY + Duration::from_secs(1)).await?;
             taint(ns, &pod.node, &format!("{SOFT}-")).await?;
         }
-        untouched(ns, &web, &pod, generation, Duration::from_secs(2)).await
+        ensure_unchanged(ns, &web, &pod, generation, Duration::from_secs(2)).await
     });
 }
 
 #[test]
-fn a_signal_that_is_gone_before_it_is_stable_starts_nothing() {
+fn unstable_signal_starts_no_handover() {
     handover("doom-passing", async |ns: &Namespace| {
-        let (web, pod) = restarted(ns).await?;
+        let (web, pod) = single_replica_on_doom(ns).await?;
         let generation = web.deployment().await?.metadata.generation;
         let nodes: Api<Node> = Api::all(ns.client());
         let own = nodes.get(&pod.node).await?.spec.and_then(|spec| spec.taints).unwrap_or_default();
@@ -123,12 +123,12 @@ fn a_signal_that_is_gone_before_it_is_stable_starts_nothing() {
             nodes.patch(&pod.node, &PatchParams::default(), &patch).await?;
             tokio::time::sleep(STABILITY / 12).await;
         }
-        untouched(ns, &web, &pod, generation, STABILITY + Duration::from_secs(1)).await
+        ensure_unchanged(ns, &web, &pod, generation, STABILITY + Duration::from_secs(1)).await
     });
 }
 
 /// Checks that the workload does not change for the given duration.
-async fn untouched(
+async fn ensure_unchanged(
     ns: &Namespace,
     web: &Workload,
     pod: &PodInfo,
@@ -145,9 +145,9 @@ async fn untouched(
 }
 
 #[test]
-fn the_taint_of_a_node_that_is_about_to_be_taken_starts_a_handover() {
+fn to_be_deleted_taint_starts_handover() {
     handover("doom-hard", async |ns: &Namespace| {
-        let (web, victim) = restarted(ns).await?;
+        let (web, victim) = single_replica_on_doom(ns).await?;
         taint(ns, &victim.node, &format!("{HARD}=1:NoSchedule")).await?;
         moved(ns, &web, &victim).await?;
         // Remove the taint and add it again. The workload no longer has a pod on the node.
@@ -165,10 +165,10 @@ fn the_taint_of_a_node_that_is_about_to_be_taken_starts_a_handover() {
 }
 
 #[test]
-fn a_workload_whose_policy_waits_for_evictions_is_left_alone_by_a_cordon() {
+fn cordon_starts_no_handover_with_default_trigger() {
     handover("on-eviction", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let scene = Scene::set(web(ns, 3), "handover: Scale").await?;
+        let scene = Scene::create(web(ns, 3), "handover: Scale").await?;
         let node = only_node(&scene.pods)?;
         let first = scene.pods.first().context("no pod")?;
         ns.nodes(1).await?;

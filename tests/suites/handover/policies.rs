@@ -30,7 +30,7 @@ fn everything() -> anyhow::Result<Value> {
 }
 
 /// Runs kubectl and checks that it fails with output that contains all of `words`.
-async fn refused(ns: &Namespace, args: &[&str], words: &[&str]) -> anyhow::Result<()> {
+async fn ensure_denied(ns: &Namespace, args: &[&str], words: &[&str]) -> anyhow::Result<()> {
     let exit = ns.kubectl(args).output().await?;
     let said = exit.to_string();
     ensure!(!exit.success(), "{args:?} was allowed");
@@ -40,37 +40,37 @@ async fn refused(ns: &Namespace, args: &[&str], words: &[&str]) -> anyhow::Resul
     Ok(())
 }
 
-async fn passes(ns: &Namespace, args: &[&str]) -> anyhow::Result<()> {
+async fn ensure_allowed(ns: &Namespace, args: &[&str]) -> anyhow::Result<()> {
     ns.kubectl(args).ok().await.map(drop)
 }
 
 #[test]
-fn only_belay_writes_its_records_and_belay_writes_nothing_else() {
+fn policies_protect_records_and_limit_controller_writes() {
     let cluster = Cluster::start(Options::default()).unwrap();
     test_on(&cluster, "policies", async |ns: &Namespace| {
-        keda::define(&cluster).await?;
-        for definitions in busy_support::SYSTEMS {
-            cluster.crds(definitions).await?;
+        keda::install_crd(&cluster).await?;
+        for definitions in busy_support::PRESET_CRDS {
+            cluster.install_crds(definitions).await?;
         }
         let belay = cluster.install_belay(everything()?).await?;
         policies_are_in_force(ns).await?;
 
-        a_busy_pod_is_told_and_its_record_is_left_alone(ns).await?;
+        busy_pod_record_is_protected(ns).await?;
         let released = cluster.namespace("policies-solo").await?;
-        a_restart_goes_through_and_releases_go_on(&released).await?;
+        restart_and_rollouts_are_allowed(&released).await?;
         for governor in ["deployment", "horizontalpodautoscaler"] {
             let other = cluster.namespace(&format!("policies-{governor}")).await?;
-            a_surge_goes_through(&other, governor).await?;
+            surge_is_allowed(&other, governor).await?;
         }
-        a_copy_of_keda_passes(ns).await?;
-        the_controller_can_do_no_more_than_it_does(ns, &released).await?;
+        keda_annotation_copy_is_allowed(ns).await?;
+        controller_writes_are_limited(ns, &released).await?;
 
         belay.uninstall().await?;
         let pod = ns.pod_info("busy").await?.pod;
         let left = serde_json::to_string(&pod.metadata.annotations)?;
         ensure!(!left.contains("belay.dev/"), "{left} is left");
         ns.eventually("the policies are gone", SOON, async || {
-            passes(ns, &["annotate", "pod", "busy", "belay.dev/managed={}"]).await
+            ensure_allowed(ns, &["annotate", "pod", "busy", "belay.dev/managed={}"]).await
         })
         .await
     });
@@ -81,7 +81,7 @@ async fn policies_are_in_force(ns: &Namespace) -> anyhow::Result<()> {
     ns.nodes(1).await?;
     busy_support::worker(ns, "marked", "none", "nothing").await?;
     ns.eventually("a forged record is denied", SOON, async || {
-        refused(ns, &["annotate", "--dry-run=server", "pod", "marked", "belay.dev/managed={}"], &[RECORDS]).await
+        ensure_denied(ns, &["annotate", "--dry-run=server", "pod", "marked", "belay.dev/managed={}"], &[RECORDS]).await
     })
     .await?;
     ns.eventually("the expressions are checked", SOON, async || {
@@ -97,28 +97,32 @@ async fn policies_are_in_force(ns: &Namespace) -> anyhow::Result<()> {
     .await
 }
 
-async fn a_busy_pod_is_told_and_its_record_is_left_alone(ns: &Namespace) -> anyhow::Result<()> {
+async fn busy_pod_record_is_protected(ns: &Namespace) -> anyhow::Result<()> {
     busy_support::worker(ns, "busy", "patient", "idle").await?;
     ns.ready("busy", SOON).await?;
-    busy_support::told(ns, "busy", busy_support::IDLE, busy_support::NOTHING).await?;
-    busy_support::does(ns, "busy", "working").await?;
-    busy_support::told(ns, "busy", busy_support::WORKING, busy_support::NOTHING).await?;
+    busy_support::wait_for_hints(ns, "busy", busy_support::IDLE, busy_support::NOTHING).await?;
+    busy_support::set_activity(ns, "busy", "working").await?;
+    busy_support::wait_for_hints(ns, "busy", busy_support::WORKING, busy_support::NOTHING).await?;
     let record = "only Belay writes the annotation belay.dev/managed";
-    refused(ns, &["annotate", "pod", "busy", "belay.dev/managed-"], &[RECORDS, record]).await?;
+    ensure_denied(ns, &["annotate", "pod", "busy", "belay.dev/managed-"], &[RECORDS, record]).await?;
     let both = ["annotate", "pod", "busy", "belay.dev/managed-", "belay.dev/busy-since-"];
-    refused(ns, &both, &["belay.dev/managed, belay.dev/busy-since"]).await?;
-    refused(ns, &["label", "pod", "busy", "belay.dev/busy-"], &["only Belay writes the label belay.dev/busy"]).await?;
-    // Any client can change other systems' annotations and unrelated metadata.
-    passes(ns, &["annotate", "--overwrite", "pod", "busy", "karpenter.sh/do-not-disrupt=false", "example.com/x=y"])
+    ensure_denied(ns, &both, &["belay.dev/managed, belay.dev/busy-since"]).await?;
+    ensure_denied(ns, &["label", "pod", "busy", "belay.dev/busy-"], &["only Belay writes the label belay.dev/busy"])
         .await?;
-    passes(ns, &["label", "pod", "busy", "example.com/x=y"]).await
+    // Any client can change other systems' annotations and unrelated metadata.
+    ensure_allowed(
+        ns,
+        &["annotate", "--overwrite", "pod", "busy", "karpenter.sh/do-not-disrupt=false", "example.com/x=y"],
+    )
+    .await?;
+    ensure_allowed(ns, &["label", "pod", "busy", "example.com/x=y"]).await
 }
 
-async fn a_restart_goes_through_and_releases_go_on(ns: &Namespace) -> anyhow::Result<()> {
+async fn restart_and_rollouts_are_allowed(ns: &Namespace) -> anyhow::Result<()> {
     let solo = ns.web("solo").ready_after(Duration::from_secs(1));
     ns.nodes(1).await?;
     let (solo, _) = protected_web(solo, "").await?;
-    solo.release("2").await?;
+    solo.roll_out("2").await?;
     solo.available(PATIENCE).await?;
     let victim = solo.only_pod().await?;
     ns.nodes(1).await?;
@@ -128,19 +132,19 @@ async fn a_restart_goes_through_and_releases_go_on(ns: &Namespace) -> anyhow::Re
     ensure!(restarts(ns, "solo").await? == 1, "expected exactly one restart");
 
     let record = "only Belay writes the annotation belay.dev/handovers";
-    refused(ns, &["annotate", "deployment", "solo", "belay.dev/handovers-"], &[RECORDS, record]).await?;
-    refused(ns, &["annotate", "deployment", "solo", "belay.dev/surge={}"], &[RECORDS, "belay.dev/surge"]).await?;
-    passes(ns, &["annotate", "deployment", "solo", "belay.dev/handover=Off"]).await?;
-    passes(ns, &["scale", "deployment", "solo", "--replicas=2"]).await?;
-    passes(ns, &["scale", "deployment", "solo", "--replicas=1"]).await?;
-    passes(ns, &["rollout", "restart", "deployment", "solo"]).await?;
+    ensure_denied(ns, &["annotate", "deployment", "solo", "belay.dev/handovers-"], &[RECORDS, record]).await?;
+    ensure_denied(ns, &["annotate", "deployment", "solo", "belay.dev/surge={}"], &[RECORDS, "belay.dev/surge"]).await?;
+    ensure_allowed(ns, &["annotate", "deployment", "solo", "belay.dev/handover=Off"]).await?;
+    ensure_allowed(ns, &["scale", "deployment", "solo", "--replicas=2"]).await?;
+    ensure_allowed(ns, &["scale", "deployment", "solo", "--replicas=1"]).await?;
+    ensure_allowed(ns, &["rollout", "restart", "deployment", "solo"]).await?;
     // The rollback restores the first ReplicaSet's annotations, which have no handover record.
-    passes(ns, &["rollout", "undo", "deployment", "solo", "--to-revision=1"]).await?;
+    ensure_allowed(ns, &["rollout", "undo", "deployment", "solo", "--to-revision=1"]).await?;
     ensure!(restarts(ns, "solo").await? == 0, "the old annotations are not back");
     solo.available(PATIENCE).await.map(drop)
 }
 
-async fn a_surge_goes_through(ns: &Namespace, governor: &str) -> anyhow::Result<()> {
+async fn surge_is_allowed(ns: &Namespace, governor: &str) -> anyhow::Result<()> {
     ns.nodes(1).await?;
     let served: Web<'_> = web(ns, 2).ready_after(Duration::from_secs(1));
     if governor == "horizontalpodautoscaler" {
@@ -150,7 +154,7 @@ async fn a_surge_goes_through(ns: &Namespace, governor: &str) -> anyhow::Result<
         )
         .await?;
     }
-    let scene = Scene::set(served, "handover: Scale").await?;
+    let scene = Scene::create(served, "handover: Scale").await?;
     let node = only_node(&scene.pods)?;
     ns.nodes(1).await?;
     let drain = ns.drain(&node, &["--timeout=180s"]).await?;
@@ -158,16 +162,16 @@ async fn a_surge_goes_through(ns: &Namespace, governor: &str) -> anyhow::Result<
     ensure!(record["original"] == 2, "{record}");
     // The write is denied whether or not the record still exists.
     let forged = ["annotate", "--overwrite", governor, "web", "belay.dev/surge={}"];
-    refused(ns, &forged, &[RECORDS, "only Belay writes the annotation belay.dev/surge"]).await?;
+    ensure_denied(ns, &forged, &[RECORDS, "only Belay writes the annotation belay.dev/surge"]).await?;
     let exit = drain.exit(PATIENCE).await?;
     ensure!(exit.success(), "{exit}");
-    ns.eventually("the surge has ended", PATIENCE, async || surge::none(ns, governor, "web").await).await?;
+    ns.eventually("the surge has ended", PATIENCE, async || surge::ensure_none(ns, governor, "web").await).await?;
     let now = scene.at_rest().await?;
     scene.ensure_moved(&now, &[&node])
 }
 
 /// Checks that KEDA can copy all annotations from a ScaledObject to its HorizontalPodAutoscaler.
-async fn a_copy_of_keda_passes(ns: &Namespace) -> anyhow::Result<()> {
+async fn keda_annotation_copy_is_allowed(ns: &Namespace) -> anyhow::Result<()> {
     ns.apply(
         "apiVersion: keda.sh/v1alpha1\nkind: ScaledObject\nmetadata: {name: web}\nspec:\n  scaleTargetRef: {name: none}\n  \
          triggers: [{type: cpu, metadata: {value: \"60\"}}]",
@@ -181,13 +185,13 @@ async fn a_copy_of_keda_passes(ns: &Namespace) -> anyhow::Result<()> {
          maxReplicas: 6\n  scaleTargetRef: {{apiVersion: apps/v1, kind: Deployment, name: none}}"
     ))
     .await?;
-    refused(ns, &["annotate", "scaledobject", "web", "belay.dev/surge={}"], &[RECORDS]).await?;
-    passes(ns, &["annotate", "horizontalpodautoscaler", "keda-hpa-web", "belay.dev/surge={}"]).await?;
-    a_copy_is_no_way_to_a_record(ns, uid).await
+    ensure_denied(ns, &["annotate", "scaledobject", "web", "belay.dev/surge={}"], &[RECORDS]).await?;
+    ensure_allowed(ns, &["annotate", "horizontalpodautoscaler", "keda-hpa-web", "belay.dev/surge={}"]).await?;
+    keda_exception_cannot_forge_records(ns, uid).await
 }
 
 /// Checks that adding or removing a ScaledObject owner reference does not allow forging a record.
-async fn a_copy_is_no_way_to_a_record(ns: &Namespace, uid: &str) -> anyhow::Result<()> {
+async fn keda_exception_cannot_forge_records(ns: &Namespace, uid: &str) -> anyhow::Result<()> {
     ns.apply(
         "apiVersion: autoscaling/v2\nkind: HorizontalPodAutoscaler\nmetadata: {name: own}\nspec:\n  maxReplicas: 6\n  \
          scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: none}",
@@ -210,18 +214,19 @@ async fn a_copy_is_no_way_to_a_record(ns: &Namespace, uid: &str) -> anyhow::Resu
     ];
     for (object, metadata) in &forged {
         let patch = json!({ "metadata": metadata }).to_string();
-        refused(ns, &["patch", object, "--type=merge", "--patch", &patch], &[RECORDS]).await?;
+        ensure_denied(ns, &["patch", object, "--type=merge", "--patch", &patch], &[RECORDS]).await?;
     }
     // The status subresource is protected too.
     for object in ["pod/busy", "deployment/web", "horizontalpodautoscaler/own"] {
         let patch = json!({ "metadata": { "annotations": { "belay.dev/surge": "{}" } } }).to_string();
-        refused(ns, &["patch", object, "--subresource=status", "--type=merge", "--patch", &patch], &[RECORDS]).await?;
+        ensure_denied(ns, &["patch", object, "--subresource=status", "--type=merge", "--patch", &patch], &[RECORDS])
+            .await?;
     }
     Ok(())
 }
 
 /// Sends a dry-run patch as the controller. It sends no GET, because the controller cannot read all that it can patch.
-async fn patched(ns: &Namespace, resource: &str, name: &str, body: String) -> kube::Result<()> {
+async fn patch_as_controller(ns: &Namespace, resource: &str, name: &str, body: String) -> kube::Result<()> {
     let group = match resource {
         "pod" => "api/v1",
         "deployment" => "apis/apps/v1",
@@ -236,7 +241,7 @@ async fn patched(ns: &Namespace, resource: &str, name: &str, body: String) -> ku
 }
 
 /// Checks which patches the controller is allowed to send. The Deployment is in the namespace `released`.
-async fn the_controller_can_do_no_more_than_it_does(ns: &Namespace, released: &Namespace) -> anyhow::Result<()> {
+async fn controller_writes_are_limited(ns: &Namespace, released: &Namespace) -> anyhow::Result<()> {
     let place = |resource: &str| if resource == "deployment" { released } else { ns };
     let restart = "only the belay.dev/restart annotation in the pod template";
     let spec = "only the replica count in the spec";
@@ -279,7 +284,7 @@ async fn the_controller_can_do_no_more_than_it_does(ns: &Namespace, released: &N
     let container = ns.pod_info("busy").await?.pod.spec.map(|spec| spec.containers[0].name.clone()).unwrap_or_default();
     for (resource, name, patch, words) in cases {
         let patch = patch.replace("\"main\"", &format!("\"{container}\""));
-        let said = patched(place(resource), resource, name, patch)
+        let said = patch_as_controller(place(resource), resource, name, patch)
             .await
             .err()
             .map(|error| error.to_string())
@@ -296,7 +301,7 @@ async fn the_controller_can_do_no_more_than_it_does(ns: &Namespace, released: &N
         ("horizontalpodautoscaler", "keda-hpa-web", json!({ "spec": { "minReplicas": 2 } })),
         ("pod", "busy", json!({ "metadata": { "annotations": { "example.com/hint": "true" } } })),
     ] {
-        patched(place(resource), resource, name, patch.to_string()).await?;
+        patch_as_controller(place(resource), resource, name, patch.to_string()).await?;
     }
     Ok(())
 }

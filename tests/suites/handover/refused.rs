@@ -11,7 +11,7 @@ use crate::handover::surge::{self, written_by_belay};
 use crate::support::{SOON, condition, holds, policy};
 
 #[test]
-fn a_workload_of_which_two_copies_must_never_run_is_refused() {
+fn recreate_strategy_is_unsupported_with_scale() {
     handover("recreate", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let web = web(ns, 1).recreate().create().await?;
@@ -29,15 +29,15 @@ fn a_workload_of_which_two_copies_must_never_run_is_refused() {
         ensure!(!exit.text().contains("will retry"), "{exit}");
         ensure!(holds(ns).await?.is_empty());
         ensure!(written_by_belay(ns, "deployments", "replicas")?.is_empty(), "it was scaled");
-        surge::none(ns, "deployment", "web").await
+        surge::ensure_none(ns, "deployment", "web").await
     });
 }
 
 #[test]
-fn a_dry_run_of_a_drain_adds_no_replica_and_says_what_would_happen() {
+fn dry_run_drain_reports_hold_without_scaling() {
     handover("dry-run", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let scene = Scene::set(web(ns, 3), "handover: Scale").await?;
+        let scene = Scene::create(web(ns, 3), "handover: Scale").await?;
         let node = only_node(&scene.pods)?;
         ns.nodes(1).await?;
         let generation = scene.web.deployment().await?.metadata.generation;

@@ -50,27 +50,27 @@ pub(crate) struct Scene<'a> {
 
 impl<'a> Scene<'a> {
     /// Creates the Deployment and a policy with `policy_spec`, and starts measuring availability.
-    pub(crate) async fn set(web: Web<'a>, policy_spec: &str) -> anyhow::Result<Self> {
+    pub(crate) async fn create(web: Web<'a>, policy_spec: &str) -> anyhow::Result<Self> {
         let ns = web.namespace();
         let web = web.create().await?;
         web.available(SOON).await?;
         ns.apply(&policy("web", policy_spec)).await?;
         protected(ns, "web").await?;
-        Self::of(ns, web).await
+        Self::from_workload(ns, web).await
     }
 
     /// Starts measuring the availability of an existing, protected Deployment.
-    pub(crate) async fn of(ns: &'a Namespace, web: Workload) -> anyhow::Result<Self> {
+    pub(crate) async fn from_workload(ns: &'a Namespace, web: Workload) -> anyhow::Result<Self> {
         let pods = web.pods().await?;
         ensure!(pods.iter().all(|pod| pod.ready && !pod.terminating), "{pods:?}");
         let availability = Availability::watch(ns, "web").await?;
         let load = ns.load("web", 50).await?;
-        load.ok(20, SOON).await?;
+        load.wait_for_successes(20, SOON).await?;
         Ok(Self { ns, web, pods, load, availability })
     }
 
     /// Returns the original pods on the given nodes.
-    pub(crate) fn on(&self, nodes: &[&str]) -> Vec<&PodInfo> {
+    pub(crate) fn original_pods_on(&self, nodes: &[&str]) -> Vec<&PodInfo> {
         self.pods.iter().filter(|pod| nodes.contains(&&*pod.node)).collect()
     }
 
@@ -84,7 +84,7 @@ impl<'a> Scene<'a> {
         let wanted = self.pods.len();
         self.ns
             .eventually("the surge has ended and all replicas are available", PATIENCE, async || {
-                surge::none(self.ns, "deployment", "web").await?;
+                surge::ensure_none(self.ns, "deployment", "web").await?;
                 let deployment = self.web.complete().await?;
                 let replicas = deployment.spec.replicas.unwrap_or(1);
                 let pods = self.web.pods().await?;

@@ -31,7 +31,7 @@ pub(crate) async fn begun(ns: &Namespace, resource: &str, name: &str) -> anyhow:
 }
 
 /// Fails if the object has a surge record.
-pub(crate) async fn none(ns: &Namespace, resource: &str, name: &str) -> anyhow::Result<()> {
+pub(crate) async fn ensure_none(ns: &Namespace, resource: &str, name: &str) -> anyhow::Result<()> {
     let record = record(ns, resource, name).await?;
     ensure!(record.is_none(), "{resource}/{name} still has a surge record: {record:?}");
     Ok(())

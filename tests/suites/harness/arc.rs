@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::arc::{Listener, Player, RUNNER_LABEL};
+use belay_e2e::arc::{ArcSimulator, Listener, RUNNER_LABEL};
 use belay_e2e::world::Namespace;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, EvictParams};
@@ -12,13 +12,13 @@ use serde_json::json;
 const SOON: Duration = Duration::from_secs(30);
 
 #[test]
-fn a_runner_has_the_pod_of_its_name_and_goes_with_its_job() {
+fn runner_owns_its_pod_and_is_deleted_when_job_completes() {
     super::test("job", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let arc = Player::start(ns).await?;
+        let arc = ArcSimulator::start(ns).await?;
         let template = json!({ "metadata": { "annotations": { "example.com/of": "the template" } } });
-        let set = arc.set("linux", &template).await?;
-        let names = arc.runners(&set, 1, SOON).await?;
+        let set = arc.create_set("linux", &template).await?;
+        let names = arc.create_runners(&set, 1, SOON).await?;
         let name = names.first().context("no runner")?;
         let info = ns.pod_info(name).await?;
         let labels = info.pod.metadata.labels.clone().unwrap_or_default();
@@ -52,12 +52,12 @@ fn a_runner_has_the_pod_of_its_name_and_goes_with_its_job() {
 }
 
 #[test]
-fn a_deleted_runner_goes_at_once_when_it_is_idle_and_only_after_its_job_when_it_is_busy() {
+fn runner_deletion_waits_only_for_running_job() {
     super::test("deleted", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let arc = Player::start(ns).await?;
-        let set = arc.set("linux", &json!({})).await?;
-        let names = arc.runners(&set, 2, SOON).await?;
+        let arc = ArcSimulator::start(ns).await?;
+        let set = arc.create_set("linux", &json!({})).await?;
+        let names = arc.create_runners(&set, 2, SOON).await?;
         let [idle, busy] = names.as_slice() else { anyhow::bail!("{names:?}") };
         // No object in the cluster shows this job.
         arc.start_job(busy)?;
@@ -84,12 +84,12 @@ fn a_deleted_runner_goes_at_once_when_it_is_idle_and_only_after_its_job_when_it_
 }
 
 #[test]
-fn an_evicted_runner_loses_its_job_and_gets_another_pod_of_its_name() {
+fn evicted_runner_loses_job_and_gets_new_pod() {
     super::test("evicted", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let arc = Player::start(ns).await?;
-        let set = arc.set("linux", &json!({ "spec": { "terminationGracePeriodSeconds": 1 } })).await?;
-        let names = arc.runners(&set, 1, SOON).await?;
+        let arc = ArcSimulator::start(ns).await?;
+        let set = arc.create_set("linux", &json!({ "spec": { "terminationGracePeriodSeconds": 1 } })).await?;
+        let names = arc.create_runners(&set, 1, SOON).await?;
         let name = names.first().context("no runner")?;
         let before = ns.pod_info(name).await?;
         arc.assign(name, Listener::New).await?;

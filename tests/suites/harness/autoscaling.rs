@@ -11,11 +11,11 @@ use serde_json::json;
 const SOON: Duration = Duration::from_secs(30);
 
 #[test]
-fn a_workload_gets_the_replicas_that_its_scaled_object_asks_for_at_least() {
+fn scaled_object_minimum_scales_workload_up() {
     super::test("scaled", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let web = ns.web("web").create().await?;
-        let keda = Keda::play(ns).await?;
+        let keda = Keda::start(ns).await?;
         keda.scaled_object("web", 2, 5).await?;
         let has = async |replicas: i32| {
             ns.eventually(&format!("{replicas} replicas"), SOON, async || {

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 const SOON: Duration = Duration::from_secs(30);
 
 #[test]
-fn a_played_pod_ends_with_the_code_that_it_is_told_and_may_do_so_container_by_container() {
+fn simulated_containers_exit_separately_with_given_code() {
     super::test("ends", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let containers = json!([{ "name": "job", "image": "belay.dev/idle" }, { "name": "log", "image": "other" }]);
@@ -43,7 +43,7 @@ fn a_played_pod_ends_with_the_code_that_it_is_told_and_may_do_so_container_by_co
 }
 
 #[test]
-fn a_container_that_is_restarted_after_its_end_runs_on() {
+fn restarted_container_keeps_running() {
     super::test("runs-on", async |ns: &Namespace| {
         ns.nodes(1).await?;
         ns.pod(json!({ "metadata": { "name": "worker" } })).await?;
@@ -75,11 +75,11 @@ async fn phase_of(ns: &Namespace, pod: &str) -> anyhow::Result<String> {
 }
 
 #[test]
-fn helm_waits_for_the_end_of_a_hooks_program_and_fails_with_it() {
+fn helm_waits_for_hook_and_fails_if_hook_fails() {
     super::test("hooks", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let program = Program { path: which("sh").context("no sh")?, environment: Vec::new() };
-        ns.cluster().node_agent().play("hook", program);
+        ns.cluster().node_agent().register_program("hook", program);
         let install = helm(ns, "good", "echo the hook has run; sleep 1", &["install"]).await?;
         ensure!(install.success(), "{install}");
         let uninstall = helm(ns, "good", "", &["uninstall"]).await?;
@@ -125,7 +125,7 @@ fn chart_of_one_hook(ns: &Namespace, script: &str) -> anyhow::Result<PathBuf> {
         "metadata": { "name": "hook", "annotations": { "helm.sh/hook": "pre-delete" } },
         "spec": { "backoffLimit": 0, "template": { "spec": pod } },
     });
-    let folder = ns.cluster().control_plane().folder().join("charts").join(ns.name());
+    let folder = ns.cluster().control_plane().work_dir().join("charts").join(ns.name());
     std::fs::create_dir_all(folder.join("templates"))?;
     std::fs::write(folder.join("Chart.yaml"), "apiVersion: v2\nname: hook\nversion: 0.1.0\n")?;
     std::fs::write(folder.join("templates/job.yaml"), job.to_string())?;

@@ -29,7 +29,7 @@ fn two_clusters_run_side_by_side_and_leave_nothing() {
             ns.nodes(1).await?;
             ns.web("web").create().await?.available(SOON).await?;
             let load = ns.load("web", 50).await?;
-            load.ok(20, SOON).await?;
+            load.wait_for_successes(20, SOON).await?;
             let served = load.stop().await;
             ensure!(served.failed() == 0, "{served}");
             Ok(())
@@ -42,7 +42,7 @@ fn two_clusters_run_side_by_side_and_leave_nothing() {
         assert!(in_second.get_opt(only_in_first.name()).await.unwrap().is_none());
     });
 
-    let left = clusters.each_ref().map(remains_of);
+    let left = clusters.each_ref().map(resources_of);
     for cluster in clusters {
         let began = Instant::now();
         drop(cluster);
@@ -54,7 +54,7 @@ fn two_clusters_run_side_by_side_and_leave_nothing() {
 }
 
 #[test]
-fn nothing_outlives_an_owner_that_is_killed() {
+fn cluster_is_cleaned_up_when_owner_is_killed() {
     let mut owner = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "harness::instances::owner_of_a_cluster", "--ignored", "--nocapture"])
         .stdout(Stdio::piped())
@@ -65,7 +65,7 @@ fn nothing_outlives_an_owner_that_is_killed() {
         .lines()
         .find_map(|line| line.ok()?.split_once(FACTS).map(|(_, facts)| facts.to_owned()))
         .expect("the owner did not list its resources");
-    let remains = Remains::parse(&facts).expect(&facts);
+    let remains = ClusterResources::parse(&facts).expect(&facts);
     assert_eq!(remains.processes.len(), 5, "four components and a pod's program");
     for process in &remains.processes {
         assert!(Path::new(&format!("/proc/{process}")).exists(), "{process} does not run before its owner is killed");
@@ -87,7 +87,7 @@ fn owner_of_a_cluster() {
         let ns = cluster.namespace("owner").await.unwrap();
         ns.nodes(1).await.unwrap();
         let log = super::programs::run_a_sleeper(&ns).await.unwrap();
-        let mut remains = remains_of(&cluster);
+        let mut remains = resources_of(&cluster);
         remains.processes.push(log.trim().parse().unwrap());
         println!("\n{FACTS}{}", remains.print());
     });
@@ -95,7 +95,7 @@ fn owner_of_a_cluster() {
 }
 
 #[test]
-fn a_component_that_dies_by_itself_is_reported_at_once() {
+fn component_crash_is_reported_immediately() {
     let cluster = Cluster::start(Options::default()).unwrap();
     let scheduler = cluster.control_plane().process_id(Component::Scheduler).unwrap();
     let began = Instant::now();
@@ -133,19 +133,23 @@ fn options_reach_every_program() {
 }
 
 /// The address range, directory and processes that a cluster uses on this machine.
-struct Remains {
+struct ClusterResources {
     octet: u8,
     folder: PathBuf,
     processes: Vec<u32>,
 }
 
-fn remains_of(cluster: &Cluster) -> Remains {
+fn resources_of(cluster: &Cluster) -> ClusterResources {
     let control_plane = cluster.control_plane();
     let running = Component::ALL.into_iter().filter_map(|component| control_plane.process_id(component));
-    Remains { octet: control_plane.octet(), folder: control_plane.folder().to_owned(), processes: running.collect() }
+    ClusterResources {
+        octet: control_plane.octet(),
+        folder: control_plane.work_dir().to_owned(),
+        processes: running.collect(),
+    }
 }
 
-impl Remains {
+impl ClusterResources {
     fn print(&self) -> String {
         let processes: Vec<String> = self.processes.iter().map(u32::to_string).collect();
         format!("{} {} {}", self.octet, self.folder.display(), processes.join(" "))
@@ -176,7 +180,7 @@ impl Remains {
 #[test]
 fn a_component_is_stopped_and_started_again() {
     let cluster = Cluster::start(Options::default()).unwrap();
-    println!("a control plane started after {:.1} s", cluster.control_plane().took().as_secs_f64());
+    println!("a control plane started after {:.1} s", cluster.control_plane().startup_time().as_secs_f64());
     world::test_on(&cluster, "components", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let web = ns.web("web").create().await?;

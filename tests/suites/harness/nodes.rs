@@ -11,7 +11,7 @@ use kube::api::DeleteParams;
 const SOON: Duration = Duration::from_secs(30);
 
 #[test]
-fn a_drain_evicts_the_pods_of_its_node_and_of_no_other() {
+fn drain_moves_pod_to_another_node() {
     super::test("drain", async |ns: &Namespace| {
         let nodes = ns.nodes(2).await?;
         ns.cordon(&nodes[1]).await?;
@@ -52,13 +52,13 @@ fn two_hundred_pods_become_ready() {
 }
 
 #[test]
-fn what_runs_on_a_deleted_node_dies_with_it() {
+fn pods_stop_serving_when_node_is_deleted() {
     super::test("lost-node", async |ns: &Namespace| {
         let nodes = ns.nodes(1).await?;
         let web = ns.web("web").create().await?;
         web.available(SOON).await?;
         let pod = web.only_pod().await?;
-        let address = ns.cluster().reach(&pod.address, 8090)?;
+        let address = ns.cluster().resolve(&pod.address, 8090)?;
         Api::<Node>::all(ns.client()).delete(&nodes[0], &DeleteParams::default()).await?;
         ns.eventually("the pod to serve no more", SOON, async || {
             ensure!(belay_e2e::plain_http::get(address, "/").await.is_err(), "it serves");
@@ -71,7 +71,7 @@ fn what_runs_on_a_deleted_node_dies_with_it() {
 }
 
 #[test]
-fn pods_go_on_and_nodes_are_followed_through_a_restart_of_the_api_server() {
+fn pods_and_nodes_survive_api_server_restart() {
     let cluster = world::Cluster::start(world::Options::default()).unwrap();
     world::test_on(&cluster, "restart", async |ns: &Namespace| {
         ns.nodes(2).await?;
@@ -79,18 +79,18 @@ fn pods_go_on_and_nodes_are_followed_through_a_restart_of_the_api_server() {
         let web = ns.web("web").pre_stop(3).create().await?;
         web.available(SOON).await?;
         let load = ns.load("web", 50).await?;
-        load.ok(20, SOON).await?;
+        load.wait_for_successes(20, SOON).await?;
 
         let control_plane = ns.cluster().control_plane();
         control_plane.kill(Component::ApiServer).await?;
-        load.ok(20, SOON).await?;
+        load.wait_for_successes(20, SOON).await?;
         control_plane.start_component(Component::ApiServer).await?;
 
         web.scale(3).await?;
         web.available(SOON).await?;
         let other = ns.web("other").create().await?;
         other.available(SOON).await?;
-        delete_and_await_successor(ns, &web).await?;
+        delete_and_await_replacement(ns, &web).await?;
         let served = load.stop().await;
         ensure!(served.failed() == 0, "pods serve without an API server: {served}");
         ensure!(control_plane.problems().all().is_empty(), "{:?}", control_plane.problems().all());
@@ -98,7 +98,7 @@ fn pods_go_on_and_nodes_are_followed_through_a_restart_of_the_api_server() {
     });
 }
 
-async fn delete_and_await_successor(ns: &Namespace, web: &Workload) -> anyhow::Result<()> {
+async fn delete_and_await_replacement(ns: &Namespace, web: &Workload) -> anyhow::Result<()> {
     let Some(victim) = web.pods().await?.pop() else {
         anyhow::bail!("no pods");
     };

@@ -15,11 +15,12 @@ const SHAPES: [(&str, &str, &str, &str); 4] = [
 ];
 
 #[test]
-fn definitions_keep_the_fields_that_tell_what_a_pod_is_doing() {
+fn crds_preserve_fields_that_busy_rules_read() {
     super::test("shapes", async |ns: &Namespace| {
         for (definitions, group, version, kind) in SHAPES {
             // Apply the CRDs twice concurrently, as parallel tests do.
-            let (one, two) = tokio::join!(ns.cluster().crds(definitions), ns.cluster().crds(definitions));
+            let (one, two) =
+                tokio::join!(ns.cluster().install_crds(definitions), ns.cluster().install_crds(definitions));
             one.and(two)?;
             let api = ns.custom(&ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind)));
             let (spec, status, by_status) = shape(kind);
@@ -70,7 +71,7 @@ fn shape(kind: &str) -> (Value, Value, bool) {
 }
 
 #[test]
-fn writes_to_pods_are_told_by_namespace() {
+fn audit_log_reports_pod_writes_by_namespace() {
     super::test("writes", async |ns: &Namespace| {
         ns.apply("{apiVersion: v1, kind: ServiceAccount, metadata: {name: other}}").await?;
         ns.pod(json!({ "metadata": { "name": "one" } })).await?;

@@ -13,12 +13,12 @@ use serde_json::{Value, json};
 const SOON: Duration = Duration::from_secs(30);
 
 /// Registers the shell as the image `shell`.
-fn play_shell(ns: &Namespace) -> anyhow::Result<()> {
+fn register_shell_image(ns: &Namespace) -> anyhow::Result<()> {
     let program = Program {
         path: which("sh").context("no sh")?,
         environment: vec![("FROM_IMAGE".into(), "yes".into()), ("PATH".into(), std::env::var("PATH")?)],
     };
-    ns.cluster().node_agent().play("shell", program);
+    ns.cluster().node_agent().register_program("shell", program);
     Ok(())
 }
 
@@ -46,7 +46,7 @@ async fn wait_for_phase(ns: &Namespace, name: &str, wanted: &str) -> anyhow::Res
 
 /// Runs a pod that prints its process ID and sleeps. Returns the pod's log.
 pub(crate) async fn run_a_sleeper(ns: &Namespace) -> anyhow::Result<String> {
-    play_shell(ns)?;
+    register_shell_image(ns)?;
     let spec =
         json!({ "containers": [{ "name": "c", "image": "x/shell:1", "args": ["-c", "echo $$$$; exec sleep 300"] }] });
     create_pod(ns, "sleeper", spec).await?;
@@ -59,10 +59,10 @@ pub(crate) async fn run_a_sleeper(ns: &Namespace) -> anyhow::Result<String> {
 }
 
 #[test]
-fn a_program_is_told_what_its_pod_says() {
+fn program_receives_env_and_volumes_from_pod_spec() {
     super::test("told", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        play_shell(ns)?;
+        register_shell_image(ns)?;
         ns.apply("{apiVersion: v1, kind: ConfigMap, metadata: {name: settings}, data: {a.yaml: 'hello: world'}}")
             .await?;
         let script = "echo name=$POD_NAME ns=$POD_NAMESPACE image=$FROM_IMAGE two=$TWO listen=$LISTEN home=${HOME-none}; \
@@ -91,7 +91,7 @@ fn a_program_is_told_what_its_pod_says() {
         let ended = container.state.and_then(|state| state.terminated).context("not terminated")?;
         ensure!(ended.exit_code == 3, "{ended:?}");
         let address = ns.api::<Pod>().get("told").await?.status.and_then(|status| status.pod_ip);
-        let listen = ns.cluster().reach(&address.context("no address")?, 8099)?;
+        let listen = ns.cluster().resolve(&address.context("no address")?, 8099)?;
         let log = ns.cluster().pod_log(ns.name(), "told")?;
         let expected =
             format!("name=told ns={} image=yes two=told-told listen={listen} home=none\nhello: world", ns.name());
@@ -104,7 +104,7 @@ fn a_program_is_told_what_its_pod_says() {
 fn kubectl_shows_and_follows_a_programs_log() {
     super::test("logs", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        play_shell(ns)?;
+        register_shell_image(ns)?;
         let script = "echo one; echo two; while [ ! -e go ]; do sleep 0.05; done; echo three";
         let container = json!({ "name": "c", "image": "shell", "args": ["-c", script] });
         create_pod(ns, "writer", json!({ "restartPolicy": "Never", "containers": [container] })).await?;
@@ -118,7 +118,7 @@ fn kubectl_shows_and_follows_a_programs_log() {
         following.line("two", SOON).await?;
         let exec = ns.kubectl(["exec", "writer", "--", "true"]).output().await?;
         ensure!(exec.text().contains("a simulated node serves logs and nothing else"), "{exec}");
-        let folder = ns.cluster().control_plane().folder().join("pods");
+        let folder = ns.cluster().control_plane().work_dir().join("pods");
         let uid = ns.api::<Pod>().get("writer").await?.metadata.uid.context("no UID")?;
         std::fs::write(folder.join(uid).join("go"), "")?;
         let exit = following.exit(SOON).await?;
@@ -128,14 +128,14 @@ fn kubectl_shows_and_follows_a_programs_log() {
 }
 
 #[test]
-fn a_program_speaks_with_its_own_service_accounts_rights() {
+fn program_uses_its_service_account_permissions() {
     super::test("rights", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let kubectl = Program {
             path: ns.cluster().programs().kubectl.clone(),
             environment: vec![("HOME".into(), "/tmp".into())],
         };
-        ns.cluster().node_agent().play("kubectl", kubectl);
+        ns.cluster().node_agent().register_program("kubectl", kubectl);
         ns.apply(
             "{apiVersion: rbac.authorization.k8s.io/v1, kind: Role, metadata: {name: reader},
               rules: [{apiGroups: [''], resources: [configmaps], verbs: [list]}]}\n---\n
@@ -169,10 +169,10 @@ fn a_program_speaks_with_its_own_service_accounts_rights() {
 }
 
 #[test]
-fn a_program_is_ready_while_its_probe_says_so_and_restarted_when_it_is_killed() {
+fn program_follows_readiness_probe_and_restarts_when_killed() {
     super::test("probed", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        play_shell(ns)?;
+        register_shell_image(ns)?;
         // etcd is a real server with a health endpoint, and it is always installed.
         let etcd = ns.cluster().programs().etcd.display().to_string();
         let script = format!(
@@ -230,10 +230,10 @@ fn signal(name: &str, process: &str) -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_program_that_fails_its_liveness_probe_is_asked_to_stop_and_restarted() {
+fn failed_liveness_probe_sends_sigterm_and_restarts() {
     super::test("dead", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        play_shell(ns)?;
+        register_shell_image(ns)?;
         let script = "trap 'echo asked; exit 0' TERM; while :; do sleep 0.05; done";
         let probe = json!({ "tcpSocket": { "port": 8097 }, "periodSeconds": 1, "failureThreshold": 1 });
         let container = json!({ "name": "c", "image": "shell", "args": ["-c", script], "livenessProbe": probe });
@@ -253,10 +253,10 @@ fn a_program_that_fails_its_liveness_probe_is_asked_to_stop_and_restarted() {
 }
 
 #[test]
-fn a_program_is_asked_to_stop_and_killed_only_after_its_grace_period() {
+fn program_gets_sigterm_and_is_killed_after_grace_period() {
     super::test("stopped", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        play_shell(ns)?;
+        register_shell_image(ns)?;
         for (name, script, least, most) in [
             ("obedient", "trap 'echo asked; exit 0' TERM; echo up; while :; do sleep 0.05; done", 0.0, 2.0),
             ("stubborn", "trap 'echo asked' TERM; echo up; while :; do sleep 0.05; done", 3.0, 6.0),
@@ -285,10 +285,10 @@ fn a_program_is_asked_to_stop_and_killed_only_after_its_grace_period() {
 }
 
 #[test]
-fn a_mounted_config_map_is_awaited_and_followed() {
+fn pod_waits_for_config_map_and_sees_updates() {
     super::test("followed", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        play_shell(ns)?;
+        register_shell_image(ns)?;
         let script = "while :; do cat /etc/settings/value; sleep 0.05; done";
         let spec = json!({
             "volumes": [{ "name": "settings", "configMap": { "name": "settings" } }],

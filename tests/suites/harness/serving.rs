@@ -21,7 +21,7 @@ fn a_deployment_becomes_available_and_serves() {
         ensure!(pods.len() == 2 && pods.iter().all(|pod| pod.ready), "{pods:?}");
 
         let load = ns.load("web", 50).await?;
-        load.ok(60, SOON).await?;
+        load.wait_for_successes(60, SOON).await?;
         let served = load.stop().await;
         ensure!(served.failed() == 0, "{served}");
         ensure!(served.longest_gap < Duration::from_secs(1), "{served}");
@@ -35,7 +35,7 @@ fn a_load_awaits_the_first_endpoint_of_its_service() {
         ns.nodes(1).await?;
         ns.web("web").ready_after(Duration::from_secs(2)).create().await?;
         let load = ns.load("web", 50).await?;
-        load.ok(20, SOON).await?;
+        load.wait_for_successes(20, SOON).await?;
         let served = load.stop().await;
         ensure!(served.failed() == 0, "{served}");
         Ok(())
@@ -50,7 +50,7 @@ fn deleting_the_only_pod_is_counted_as_failures() {
         let web = ns.web("web").ready_after(outage).create().await?;
         web.available(SOON).await?;
         let load = ns.load("web", 50).await?;
-        load.ok(20, SOON).await?;
+        load.wait_for_successes(20, SOON).await?;
 
         let victim = web.only_pod().await?;
         ns.api::<Pod>().delete(&victim.name, &DeleteParams::default()).await?;
@@ -60,7 +60,7 @@ fn deleting_the_only_pod_is_counted_as_failures() {
             Ok(())
         })
         .await?;
-        load.ok(20, SOON).await?;
+        load.wait_for_successes(20, SOON).await?;
 
         let served = load.stop().await;
         ensure!(served.no_endpoint > 0, "expected requests without an endpoint: {served}");
@@ -80,10 +80,10 @@ fn a_rolling_update_with_a_pre_stop_sleep_loses_no_request() {
         web.available(SOON).await?;
         let before = web.only_pod().await?;
         let load = ns.load("web", 100).await?;
-        load.ok(20, SOON).await?;
-        web.release("2").await?;
+        load.wait_for_successes(20, SOON).await?;
+        web.roll_out("2").await?;
         web.available(SOON).await?;
-        load.ok(50, SOON).await?;
+        load.wait_for_successes(50, SOON).await?;
         let after = web.only_pod().await?;
         ensure!(before.uid != after.uid, "the same pod");
         ensure!(web.replica_sets().await?.len() == 2);
@@ -94,7 +94,7 @@ fn a_rolling_update_with_a_pre_stop_sleep_loses_no_request() {
 }
 
 #[test]
-fn a_pod_serves_through_pre_stop_and_is_gone_before_its_grace_period_ends() {
+fn pod_serves_during_pre_stop_and_exits_within_grace_period() {
     super::test("graceful", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let web = ns.web("web").pre_stop(2).grace(20).create().await?;
@@ -103,7 +103,7 @@ fn a_pod_serves_through_pre_stop_and_is_gone_before_its_grace_period_ends() {
         let pods = ns.api::<Pod>();
         let asked = std::time::Instant::now();
         pods.delete(&victim.name, &DeleteParams::default()).await?;
-        let address = ns.cluster().reach(&victim.address, 8090)?;
+        let address = ns.cluster().resolve(&victim.address, 8090)?;
         ns.throughout("the pod serves while it sleeps", Duration::from_millis(1500), async || {
             let (status, body) = belay_e2e::plain_http::get(address, "/").await?;
             ensure!(status.is_success() && body.starts_with(victim.name.as_bytes()), "{status} {body:?}");
@@ -125,7 +125,7 @@ fn a_pod_serves_through_pre_stop_and_is_gone_before_its_grace_period_ends() {
 }
 
 #[test]
-fn a_readiness_that_another_controller_took_away_is_put_back() {
+fn ready_condition_is_restored_after_external_change() {
     super::test("put-back", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let web = ns.web("web").create().await?;

@@ -75,7 +75,7 @@ fn a_webhook_behind_a_service_is_called_by_the_api_server() {
 }
 
 #[test]
-fn a_webhook_whose_service_has_no_endpoints_fails_by_its_policy() {
+fn webhook_without_endpoints_follows_failure_policy() {
     super::test("no-hook", async |ns: &Namespace| {
         let configurations: Api<ValidatingWebhookConfiguration> = Api::all(ns.client());
         ns.apply("{apiVersion: v1, kind: Service, metadata: {name: hook}, spec: {ports: [{port: 443}]}}").await?;

@@ -21,13 +21,13 @@ async fn prepare(ns: &Namespace) -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_rendered_chart_installs_belay_again_without_a_difference_and_upgrades_it() {
+fn rendered_chart_installs_idempotently_and_upgrades() {
     test_alone("rendered", async |ns: &Namespace| {
         prepare(ns).await?;
         let manifest = template(ns, "one").await?;
         apply(ns, &manifest).await?;
         job_succeeds(ns, "cleanup").await?;
-        Belay::of(ns.cluster()).whole(crate::install::stage::PATIENCE).await?;
+        Belay::in_cluster(ns.cluster()).wait_until_available(crate::install::stage::PATIENCE).await?;
         apply(ns, &manifest).await?;
         let diff = ns.cluster().kubectl(["diff", "--server-side", "--filename=-"]).stdin(&manifest).output().await?;
         ensure!(diff.success(), "{diff}");
@@ -41,10 +41,10 @@ fn a_rendered_chart_installs_belay_again_without_a_difference_and_upgrades_it() 
 }
 
 #[test]
-fn kustomize_installs_belay_and_the_deletion_of_an_application_of_argo_cd_stops_it() {
+fn kustomize_installs_belay_and_argo_cd_deletion_stops_it() {
     test_alone("kustomized", async |ns: &Namespace| {
         prepare(ns).await?;
-        let folder = ns.cluster().control_plane().folder().join("kustomize");
+        let folder = ns.cluster().control_plane().work_dir().join("kustomize");
         std::fs::create_dir_all(&folder)?;
         let chart = json!({"name": "belay", "releaseName": "belay", "namespace": "belay-system",
             "valuesInline": {"image": {"pullPolicy": "Never"}}});

@@ -20,8 +20,8 @@ pub(crate) fn kubectl(ns: &Namespace, args: &[&str]) -> Tool {
 
 /// Checks that a drain of a protected pod is held and then succeeds.
 pub(crate) async fn belay_works(ns: &Namespace) -> anyhow::Result<()> {
-    let belay = Belay::of(ns.cluster());
-    belay.whole(PATIENCE).await?;
+    let belay = Belay::in_cluster(ns.cluster());
+    belay.wait_until_available(PATIENCE).await?;
     ns.eventually("evictions reach the webhook", SOON, async || belay.run(["probe"]).await?.ok().await).await?;
     ns.nodes(2).await?;
     let (_, victim) = protected_web(ns.web("web"), "").await?;
@@ -36,7 +36,7 @@ pub(crate) async fn belay_is_stopped(ns: &Namespace) -> anyhow::Result<()> {
         let kinds = "validatingwebhookconfigurations,mutatingwebhookconfigurations";
         let left = kubectl(ns, &["get", kinds, "--output=name"]).ok().await?;
         ensure!(left.trim().is_empty(), "{left} are left");
-        ensure!(Belay::of(ns.cluster()).controller_pods().await?.is_empty(), "a controller runs");
+        ensure!(Belay::in_cluster(ns.cluster()).controller_pods().await?.is_empty(), "a controller runs");
         Ok(())
     })
     .await

@@ -5,14 +5,18 @@ use belay_e2e::tools::Tool;
 use belay_e2e::world::{Belay, Namespace, test_alone};
 use serde_json::json;
 
-use crate::busy_support::{self, WORKING, told, worker};
+use crate::busy_support::{self, WORKING, wait_for_hints, worker};
 use crate::install::stage::{PATIENCE, SYSTEM, belay_is_stopped, belay_works, kubectl};
 use crate::support::{SOON, evict};
 
 const REFUSAL: &str = "every change needs a ticket";
 
 /// Creates a policy that denies updates of a resource, and waits until it denies `dry_run`.
-async fn refuse(ns: &Namespace, (group, resource): (&str, &str), dry_run: impl Fn() -> Tool) -> anyhow::Result<()> {
+async fn deny_updates(
+    ns: &Namespace,
+    (group, resource): (&str, &str),
+    dry_run: impl Fn() -> Tool,
+) -> anyhow::Result<()> {
     let rule = json!({"apiGroups": [group], "apiVersions": ["v1"], "operations": ["UPDATE"], "resources": [resource]});
     let of_controllers = "request.userInfo.username.startsWith('system:serviceaccount:kube-system:')";
     let policy = json!({"matchConstraints": {"resourceRules": [rule]},
@@ -33,28 +37,28 @@ async fn refuse(ns: &Namespace, (group, resource): (&str, &str), dry_run: impl F
     .await
 }
 
-async fn refused_uninstallation(ns: &Namespace, words: &str) -> anyhow::Result<()> {
+async fn ensure_uninstall_fails(ns: &Namespace, words: &str) -> anyhow::Result<()> {
     let exit = ns.cluster().helm(["uninstall", "belay", SYSTEM]).start().await?.exit(PATIENCE).await?;
     // Read the logs directly. Helm would have to fetch the Job's log from a kubelet.
-    let logs = Belay::of(ns.cluster()).logs();
+    let logs = Belay::in_cluster(ns.cluster()).logs();
     ensure!(!exit.success() && logs.contains(REFUSAL) && logs.contains(words), "{exit}\n{logs}");
     Ok(())
 }
 
 #[test]
-fn where_a_pod_cannot_be_cleaned_nothing_is_held_any_more_and_a_rollback_brings_belay_back() {
+fn failed_pod_cleanup_stops_belay_and_rollback_restores_it() {
     test_alone("uncleaned", async |ns: &Namespace| {
-        for definitions in busy_support::SYSTEMS {
-            ns.cluster().crds(definitions).await?;
+        for definitions in busy_support::PRESET_CRDS {
+            ns.cluster().install_crds(definitions).await?;
         }
         let belay = ns.cluster().install_belay(busy_support::values()?).await?;
         belay.upgrade(busy_support::values()?).await?;
         ns.nodes(1).await?;
         worker(ns, "worker", "steady", "working").await?;
         ns.ready("worker", SOON).await?;
-        told(ns, "worker", WORKING, &[]).await?;
-        refuse(ns, ("", "pods"), || ns.kubectl(["annotate", "pod/worker", "a=b", "--dry-run=server"])).await?;
-        refused_uninstallation(ns, "Belay is stopped and no longer denies evictions").await?;
+        wait_for_hints(ns, "worker", WORKING, &[]).await?;
+        deny_updates(ns, ("", "pods"), || ns.kubectl(["annotate", "pod/worker", "a=b", "--dry-run=server"])).await?;
+        ensure_uninstall_fails(ns, "Belay is stopped and no longer denies evictions").await?;
         belay_is_stopped(ns).await?;
         ensure!(evict(ns, "worker").await?.is_none(), "it is held");
 
@@ -65,18 +69,18 @@ fn where_a_pod_cannot_be_cleaned_nothing_is_held_any_more_and_a_rollback_brings_
 }
 
 #[test]
-fn where_the_controller_may_not_be_stopped_belay_goes_on_working() {
+fn belay_keeps_working_if_controller_cannot_be_stopped() {
     test_alone("unstopped", async |ns: &Namespace| {
         ns.cluster().install_belay(json!({})).await?;
         let scale = || kubectl(ns, &["scale", "deployment/belay-controller", "--replicas=0", "--dry-run=server"]);
-        refuse(ns, ("apps", "deployments/scale"), scale).await?;
-        refused_uninstallation(ns, "nothing was changed, and Belay is still running").await?;
+        deny_updates(ns, ("apps", "deployments/scale"), scale).await?;
+        ensure_uninstall_fails(ns, "nothing was changed, and Belay is still running").await?;
         belay_works(ns).await
     });
 }
 
 #[test]
-fn a_killed_uninstallation_holds_nothing_and_after_the_next_one_belay_can_have_another_name() {
+fn killed_uninstall_stops_belay_and_retry_allows_reinstall() {
     test_alone("killed", async |ns: &Namespace| {
         let belay = ns.cluster().install_belay(json!({})).await?;
         let helm = ns.cluster().helm(["uninstall", "belay", SYSTEM]).start().await?;

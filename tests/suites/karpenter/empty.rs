@@ -7,25 +7,25 @@ use anyhow::ensure;
 use belay_e2e::karpenter::{Consolidation, Decision, Karpenter};
 use belay_e2e::world::{Namespace, test_on};
 
-use crate::karpenter::scene::{NEVER, PATIENCE, PODS_PER_NODE, Scene, cluster, on};
-use crate::karpenter::values::{COST, annotate, ensure_ranked_but, is_belays};
+use crate::karpenter::scene::{NEVER, PATIENCE, PODS_PER_NODE, Scene, cluster, costs_enabled};
+use crate::karpenter::values::{COST, annotate, ensure_ranked_except, has_belay_cost};
 
 const NODES: usize = 3;
 
 /// A `consolidateAfter` that lets Karpenter remove nodes immediately.
-const AT_ONCE: Duration = Duration::ZERO;
+const IMMEDIATELY: Duration = Duration::ZERO;
 
 #[test]
-fn karpenter_takes_a_full_node_for_empty_whose_pods_carry_the_lowest_cost() {
+fn karpenter_treats_node_with_minimum_costs_as_empty() {
     let cluster = cluster();
     test_on(&cluster, "lowest", async |ns: &Namespace| {
         let karpenter = Karpenter::start(&cluster, &[]).await?;
-        let scene = Scene::set(ns, NODES).await?;
-        let node = scene.pool.initialized(NODES, PATIENCE).await?.swap_remove(1);
+        let scene = Scene::create(ns, NODES).await?;
+        let node = scene.pool.wait_until_initialized(NODES, PATIENCE).await?.swap_remove(1);
         for pod in scene.pods_on(&node).await? {
             annotate(ns, &pod.name, COST, Some(&i32::MIN.to_string())).await?;
         }
-        scene.pool.consolidate(Consolidation::WhenEmpty, AT_ONCE).await?;
+        scene.pool.consolidate(Consolidation::WhenEmpty, IMMEDIATELY).await?;
         let decisions = ns
             .eventually("a disruption decision from Karpenter", PATIENCE, async || {
                 let decisions = karpenter.decisions()?;
@@ -40,33 +40,33 @@ fn karpenter_takes_a_full_node_for_empty_whose_pods_carry_the_lowest_cost() {
 }
 
 #[test]
-fn beside_belay_karpenter_takes_only_nodes_that_are_empty_and_none_that_it_would_keep_without() {
+fn belay_costs_let_karpenter_remove_only_truly_empty_nodes() {
     let cluster = cluster();
     test_on(&cluster, "belay", async |ns: &Namespace| {
         let karpenter = Karpenter::start(&cluster, &[]).await?;
         let plain = cluster.namespace("plain").await?;
-        let (with, without) = tokio::try_join!(Scene::set(ns, NODES), Scene::set(&plain, NODES))?;
-        cluster.install_belay(on(ns, NEVER)).await?;
+        let (with, without) = tokio::try_join!(Scene::create(ns, NODES), Scene::create(&plain, NODES))?;
+        cluster.install_belay(costs_enabled(ns, NEVER)).await?;
         let order = ns
             .eventually("the pods of one pool to have Belay's deletion costs", PATIENCE, async || {
-                ensure!(with.pods().await?.iter().all(is_belays), "some pods lack Belay's deletion cost");
-                ensure_ranked_but(&with.pods().await?, &[])
+                ensure!(with.pods().await?.iter().all(has_belay_cost), "some pods lack Belay's deletion cost");
+                ensure_ranked_except(&with.pods().await?, &[])
             })
             .await?;
 
         // Start with the underutilized policy. Only its metrics show that Karpenter evaluates all nodes.
         for policy in [Consolidation::WhenEmptyOrUnderutilized, Consolidation::WhenEmpty] {
             for scene in [&with, &without] {
-                scene.pool.consolidate(policy, AT_ONCE).await?;
+                scene.pool.consolidate(policy, IMMEDIATELY).await?;
             }
-            looked_twice(ns, &karpenter, policy).await?;
+            wait_for_two_evaluations(ns, &karpenter, policy).await?;
             let decisions = karpenter.decisions()?;
             ensure!(decisions.is_empty(), "Karpenter disrupted full nodes with {policy}: {decisions:?}");
         }
 
-        let by = of_each(&with, &order[0]).await?;
+        let by = pods_per_workload(&with, &order[0]).await?;
         for scene in [&with, &without] {
-            scene.pool.consolidate(Consolidation::WhenEmptyOrUnderutilized, AT_ONCE).await?;
+            scene.pool.consolidate(Consolidation::WhenEmptyOrUnderutilized, IMMEDIATELY).await?;
             scene.scale_down(by).await?;
         }
         for scene in [&with, &without] {
@@ -90,24 +90,24 @@ fn beside_belay_karpenter_takes_only_nodes_that_are_empty_and_none_that_it_would
 }
 
 /// Waits for two more evaluations of both pools by Karpenter. The first one may already have started.
-async fn looked_twice(ns: &Namespace, karpenter: &Karpenter, policy: Consolidation) -> anyhow::Result<()> {
+async fn wait_for_two_evaluations(ns: &Namespace, karpenter: &Karpenter, policy: Consolidation) -> anyhow::Result<()> {
     let reason = match policy {
         Consolidation::WhenEmpty => "reason=\"empty\"",
         Consolidation::WhenEmptyOrUnderutilized => "consolidation_type=\"single\"",
     };
     let looks = "karpenter_voluntary_disruption_decision_evaluation_duration_seconds_count";
-    let before = karpenter.counted(looks, reason).await?;
+    let before = karpenter.metric_sum(looks, reason).await?;
     if policy == Consolidation::WhenEmptyOrUnderutilized {
         ns.eventually("Karpenter to report eligible nodes", PATIENCE, async || {
             let eligible = "karpenter_voluntary_disruption_eligible_nodes";
-            let nodes = karpenter.counted(eligible, "reason=\"underutilized\"").await?;
+            let nodes = karpenter.metric_sum(eligible, "reason=\"underutilized\"").await?;
             ensure!(nodes as usize == 2 * NODES, "{nodes} nodes are eligible");
             Ok(())
         })
         .await?;
     }
     ns.eventually("two evaluations by Karpenter", PATIENCE, async || {
-        let made = karpenter.counted(looks, reason).await? - before;
+        let made = karpenter.metric_sum(looks, reason).await? - before;
         ensure!(made >= 2.0, "{made} evaluations so far");
         Ok(())
     })
@@ -115,7 +115,7 @@ async fn looked_twice(ns: &Namespace, karpenter: &Karpenter, policy: Consolidati
 }
 
 /// Counts each Deployment's pods on a node.
-async fn of_each(scene: &Scene<'_>, node: &str) -> anyhow::Result<[usize; 2]> {
+async fn pods_per_workload(scene: &Scene<'_>, node: &str) -> anyhow::Result<[usize; 2]> {
     let pods = scene.pods_on(node).await?;
     Ok([0, 1].map(|index| {
         let prefix = format!("{}-", scene.workloads[index].name());

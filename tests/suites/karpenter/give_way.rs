@@ -11,17 +11,21 @@ use kube::Api;
 use kube::api::{DeleteParams, ListParams};
 
 use crate::karpenter::scene::{PATIENCE, Scene, counted};
-use crate::karpenter::values::{cost, ensure_ranked_but, is_belays, record};
-use crate::karpenter::writes::{GATE, passes};
+use crate::karpenter::values::{cost, ensure_ranked_except, has_belay_cost, record};
+use crate::karpenter::writes::{GATE, wait_for_passes};
 
 /// Checks that Belay pauses and resumes. All pods must already have Belay's deletion costs.
-pub(crate) async fn belay_gives_way(scene: &Scene<'_>, belay: &Belay, period: Duration) -> anyhow::Result<()> {
+pub(crate) async fn belay_pauses_for_karpenter(
+    scene: &Scene<'_>,
+    belay: &Belay,
+    period: Duration,
+) -> anyhow::Result<()> {
     let ns = scene.ns;
     let karpenter = Karpenter::start(ns.cluster(), &[GATE]).await?;
     let left_alone = ns
         .eventually("Belay to pause for nodes", PATIENCE, async || {
-            let told = told(scene, "DeletionCostStoodDown").await?;
-            let standing = standing_down(belay).await?;
+            let told = nodes_with_event(scene, "DeletionCostStoodDown").await?;
+            let standing = paused_nodes(belay).await?;
             ensure!(standing > 0 && told.len() == standing, "paused for {standing} nodes, with Events for {told:?}");
             Ok(told)
         })
@@ -37,19 +41,19 @@ pub(crate) async fn belay_gives_way(scene: &Scene<'_>, belay: &Belay, period: Du
         .await?;
     ensure!(foreign > 0, "no pod has a deletion cost from Karpenter");
     // From now on Belay writes nothing, even to new pods.
-    passes(scene, belay, 2).await?;
+    wait_for_passes(scene, belay, 2).await?;
     let before = ns.pod_writes()?.len();
     let fresh = replaced(scene, &left_alone).await?;
-    passes(scene, belay, 2).await?;
+    wait_for_passes(scene, belay, 2).await?;
     let writes = ns.pod_writes()?.split_off(before);
     ensure!(writes.is_empty(), "while paused, Belay wrote {writes:?}");
     let fresh = ns.pod_info(&fresh.name).await?;
-    ensure!(!is_belays(&fresh), "while paused, Belay gave {} the value {:?}", fresh.name, cost(&fresh));
+    ensure!(!has_belay_cost(&fresh), "while paused, Belay gave {} the value {:?}", fresh.name, cost(&fresh));
     karpenter.stop().await;
     ns.eventually("Belay to resume", PATIENCE + period, async || {
-        let standing = standing_down(belay).await?;
+        let standing = paused_nodes(belay).await?;
         ensure!(standing == 0, "still paused for {standing} nodes");
-        let told = told(scene, "DeletionCostResumed").await?;
+        let told = nodes_with_event(scene, "DeletionCostResumed").await?;
         ensure!(left_alone.is_subset(&told), "only {told:?} have a DeletionCostResumed Event");
         Ok(())
     })
@@ -59,19 +63,19 @@ pub(crate) async fn belay_gives_way(scene: &Scene<'_>, belay: &Belay, period: Du
     scene.clear().await?;
     ns.eventually("all pods to have Belay's deletion costs", PATIENCE, async || {
         let pods = scene.pods().await?;
-        ensure!(pods.iter().all(is_belays), "some pods lack Belay's deletion cost");
-        ensure_ranked_but(&pods, &[])
+        ensure!(pods.iter().all(has_belay_cost), "some pods lack Belay's deletion cost");
+        ensure_ranked_except(&pods, &[])
     })
     .await
     .map(drop)
 }
 
-async fn standing_down(belay: &Belay) -> anyhow::Result<usize> {
+async fn paused_nodes(belay: &Belay) -> anyhow::Result<usize> {
     Ok(counted(belay, "belay_deletion_cost_stood_down", "kind=\"Node\"").await? as usize)
 }
 
 /// Returns the nodes that have an Event with this reason.
-async fn told(scene: &Scene<'_>, reason: &str) -> anyhow::Result<BTreeSet<String>> {
+async fn nodes_with_event(scene: &Scene<'_>, reason: &str) -> anyhow::Result<BTreeSet<String>> {
     let events: Api<Event> = Api::namespaced(scene.ns.cluster().client().clone(), "default");
     let events = events.list(&ListParams::default()).await?.items;
     let about = events.into_iter().filter(|event| event.reason.as_deref() == Some(reason));

@@ -44,9 +44,9 @@ struct Plugin<'a> {
 
 impl<'a> Plugin<'a> {
     async fn install(cluster: &'a Cluster) -> anyhow::Result<Self> {
-        let folder = cluster.control_plane().folder().join("plugin");
+        let folder = cluster.control_plane().work_dir().join("plugin");
         std::fs::create_dir_all(&folder)?;
-        std::os::unix::fs::symlink(cluster.command_line().await?, folder.join("kubectl-belay"))?;
+        std::os::unix::fs::symlink(cluster.belay_binary().await?, folder.join("kubectl-belay"))?;
         Ok(Self { cluster, folder })
     }
 
@@ -71,7 +71,7 @@ impl<'a> Plugin<'a> {
     }
 }
 
-fn words(list: &Value) -> BTreeSet<String> {
+fn string_set(list: &Value) -> BTreeSet<String> {
     list.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
@@ -121,14 +121,14 @@ async fn same_from_dumps(plugin: &Plugin<'_>, at: Timestamp, plan: &Value) -> an
 }
 
 #[test]
-fn when_the_nodes_of_a_plan_are_deleted_all_pods_run_again_and_no_node_comes_that_was_not_planned() {
+fn deleting_planned_nodes_reschedules_pods_without_new_nodes() {
     let cluster = cluster();
     test_on(&cluster, "plan", async |ns: &Namespace| {
         let karpenter = Karpenter::start(&cluster, &[]).await?;
-        karpenter.appear_as_pod(&cluster).await?;
-        let scene = Scene::set(ns, NODES).await?;
+        karpenter.create_metrics_pod(&cluster).await?;
+        let scene = Scene::create(ns, NODES).await?;
         // Keep Karpenter from consolidating: the budget allows disruptions only on future days. Plan for one of those.
-        scene.pool.close_for_now().await?;
+        scene.pool.block_disruption_temporarily().await?;
         let half = NODES * PODS_PER_NODE / 4;
         scene.scale_down([half, half]).await?;
         let plugin = Plugin::install(&cluster).await?;
@@ -140,7 +140,7 @@ fn when_the_nodes_of_a_plan_are_deleted_all_pods_run_again_and_no_node_comes_tha
         let plan = ns
             .eventually("a plan for half of the nodes", PATIENCE, async || {
                 let plan = plugin.plan(later, &as_reader).await?;
-                let nodes = words(&plan["command"]["nodes"]);
+                let nodes = string_set(&plan["command"]["nodes"]);
                 ensure!(nodes.len() == NODES / 2, "{plan:#}");
                 ensure!(plan["unread"] == json!([]), "{plan:#}");
                 Ok(plan)
@@ -169,7 +169,7 @@ fn when_the_nodes_of_a_plan_are_deleted_all_pods_run_again_and_no_node_comes_tha
         for key in ["decision", "savingsPerHour"] {
             ensure!(anonymous["command"][key] == plan["command"][key], "{anonymous:#}");
         }
-        ensure!(words(&anonymous["command"]["nodes"]).len() == NODES / 2, "{anonymous:#}");
+        ensure!(string_set(&anonymous["command"]["nodes"]).len() == NODES / 2, "{anonymous:#}");
 
         same_from_dumps(&plugin, later, &plan).await?;
 
@@ -184,7 +184,7 @@ fn when_the_nodes_of_a_plan_are_deleted_all_pods_run_again_and_no_node_comes_tha
         })
         .await?;
 
-        let planned = words(&plan["command"]["nodes"]);
+        let planned = string_set(&plan["command"]["nodes"]);
         let before = claims(ns).await?;
         let names: Vec<&str> = planned.iter().map(String::as_str).collect();
         cluster.kubectl([&["delete", "node", "--wait=false"], &*names].concat()).ok().await?;
@@ -199,7 +199,7 @@ fn when_the_nodes_of_a_plan_are_deleted_all_pods_run_again_and_no_node_comes_tha
 }
 
 #[test]
-fn what_somebody_may_not_read_is_said_and_the_rest_is_planned() {
+fn plan_reports_unreadable_kinds_and_uses_the_rest() {
     let cluster = cluster();
     test_on(&cluster, "rights", async |ns: &Namespace| {
         ns.nodes(1).await?;

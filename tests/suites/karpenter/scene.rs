@@ -35,7 +35,7 @@ pub(crate) fn cluster() -> Cluster {
 
 impl<'a> Scene<'a> {
     /// Has Karpenter create `nodes` nodes, and waits until they are full. Consolidation is disabled at first.
-    pub(crate) async fn set(ns: &'a Namespace, nodes: usize) -> anyhow::Result<Self> {
+    pub(crate) async fn create(ns: &'a Namespace, nodes: usize) -> anyhow::Result<Self> {
         let pool = Pool::create(ns, Consolidation::WhenEmptyOrUnderutilized, NEVER).await?;
         let half = (nodes * PODS_PER_NODE / 2) as i32;
         let deploy = async |name: &str| {
@@ -56,7 +56,7 @@ impl<'a> Scene<'a> {
         for workload in &self.workloads {
             workload.available(PATIENCE).await?;
         }
-        let names = self.pool.initialized(nodes, PATIENCE).await?;
+        let names = self.pool.wait_until_initialized(nodes, PATIENCE).await?;
         self.ns
             .eventually("full nodes", PATIENCE, async || {
                 let pods = self.pods().await?;
@@ -111,7 +111,7 @@ impl<'a> Scene<'a> {
 }
 
 /// Returns chart values that enable deletion costs only for the namespace's NodePool, with the given pause period.
-pub(crate) fn on(ns: &Namespace, stand_down: Duration) -> Value {
+pub(crate) fn costs_enabled(ns: &Namespace, stand_down: Duration) -> Value {
     json!({
         "writesPerSecond": 200,
         "deletionCost": {
@@ -125,7 +125,7 @@ pub(crate) fn on(ns: &Namespace, stand_down: Duration) -> Value {
 }
 
 /// Returns chart values that disable deletion costs.
-pub(crate) fn off() -> Value {
+pub(crate) fn costs_disabled() -> Value {
     json!({ "deletionCost": { "enabled": false } })
 }
 

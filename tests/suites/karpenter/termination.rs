@@ -18,7 +18,7 @@ use crate::support::hold_in_phase;
 const CPU: &str = "1200m";
 
 #[test]
-fn a_node_that_karpenter_takes_is_emptied_without_a_gap() {
+fn karpenter_node_termination_causes_no_downtime() {
     let cluster = cluster();
     test_on(&cluster, "termination", async |ns: &Namespace| {
         let _karpenter = Karpenter::start(&cluster, &[]).await?;
@@ -28,7 +28,7 @@ fn a_node_that_karpenter_takes_is_emptied_without_a_gap() {
             let spec = deployment.spec.template.spec.get_or_insert_default();
             spec.containers[0].resources = serde_json::from_value(json!({ "requests": { "cpu": CPU } })).ok();
         });
-        let scene = Scene::set(web, "handover: Scale").await?;
+        let scene = Scene::create(web, "handover: Scale").await?;
         let node = only_node(&scene.pods)?;
         let claims = ns.list("nodeclaims.karpenter.sh").await?;
         let claim = claims.iter().find(|claim| claim["status"]["nodeName"] == *node);
@@ -43,14 +43,14 @@ fn a_node_that_karpenter_takes_is_emptied_without_a_gap() {
 
         let now = scene.at_rest().await?;
         scene.ensure_moved(&now, &[&node])?;
-        let asked = evictions::asked(ns)?;
+        let asked = evictions::attempts(ns)?;
         println!("{}", Table(&asked));
         for victim in &scene.pods {
             let hold = hold_in_phase(ns, victim, "Completed").await?;
             ensure!(hold["status"]["outcome"] == "HandedOver" && hold["spec"]["evictor"] == USER, "{hold}");
             let asked = asked.iter().find(|asked| asked.user == USER && asked.pod == victim.name);
             let asked = asked.with_context(|| format!("Karpenter did not request the eviction of {}", victim.name))?;
-            ensure!(asked.refused() > 0 && asked.deleted.is_none(), "{asked:?}");
+            ensure!(asked.denials() > 0 && asked.deleted.is_none(), "{asked:?}");
         }
         let written = written_by_belay(ns, "deployments", "replicas")?;
         ensure!(written == up_and_back(3), "{written:?}");

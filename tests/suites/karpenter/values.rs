@@ -27,7 +27,7 @@ pub(crate) fn record(pod: &PodInfo) -> Option<String> {
 }
 
 /// Returns whether a pod's deletion cost matches Belay's record.
-pub(crate) fn is_belays(pod: &PodInfo) -> bool {
+pub(crate) fn has_belay_cost(pod: &PodInfo) -> bool {
     record(pod).is_some_and(|recorded| pod.pod.annotations().get(COST) == Some(&recorded))
 }
 
@@ -44,7 +44,7 @@ pub(crate) fn by_node(pods: &[PodInfo]) -> anyhow::Result<BTreeMap<String, Optio
 
 /// Checks that the `protected` nodes have no cost and that each other node has a distinct one. Returns the other nodes,
 /// lowest cost first.
-pub(crate) fn ensure_ranked_but(pods: &[PodInfo], protected: &[&String]) -> anyhow::Result<Vec<String>> {
+pub(crate) fn ensure_ranked_except(pods: &[PodInfo], protected: &[&String]) -> anyhow::Result<Vec<String>> {
     let mut nodes: Vec<(i32, String)> = Vec::new();
     for (node, value) in by_node(pods)? {
         if protected.contains(&&node) {

@@ -9,8 +9,8 @@ use belay_e2e::karpenter::{ANNOTATION_DO_NOT_DISRUPT, Karpenter};
 use belay_e2e::world::{Belay, Namespace, test_on};
 
 use crate::karpenter::give_way;
-use crate::karpenter::scene::{PATIENCE, PODS_PER_NODE, Scene, cluster, counted, off, on};
-use crate::karpenter::values::{annotate, ensure_ranked_but, is_belays};
+use crate::karpenter::scene::{PATIENCE, PODS_PER_NODE, Scene, cluster, costs_disabled, costs_enabled, counted};
+use crate::karpenter::values::{annotate, ensure_ranked_except, has_belay_cost};
 
 const NODES: usize = 10;
 
@@ -28,16 +28,16 @@ const PLACES: [(usize, &str); 3] =
 const STAND_DOWN: Duration = Duration::from_secs(20);
 
 #[test]
-fn belay_writes_the_pods_of_the_changed_node_alone_and_gives_way_to_karpenters_own_gate() {
+fn belay_writes_only_changed_node_and_pauses_for_karpenter() {
     let cluster = cluster();
     test_on(&cluster, "writes", async |ns: &Namespace| {
         let karpenter = Karpenter::start(&cluster, &[]).await?;
-        let scene = Scene::set(ns, NODES).await?;
-        let belay = cluster.install_belay(on(ns, STAND_DOWN)).await?;
+        let scene = Scene::create(ns, NODES).await?;
+        let belay = cluster.install_belay(costs_enabled(ns, STAND_DOWN)).await?;
         let mut rows = belay_and_protected_nodes(&scene, &belay).await?;
         karpenter.stop().await;
-        give_way::belay_gives_way(&scene, &belay, STAND_DOWN).await?;
-        belay.upgrade(off()).await?;
+        give_way::belay_pauses_for_karpenter(&scene, &belay, STAND_DOWN).await?;
+        belay.upgrade(costs_disabled()).await?;
         rows.extend(karpenter_and_protected_nodes(&scene).await?);
         for (row, (index, _)) in rows.iter().zip(PLACES.iter().chain(&PLACES)) {
             // Karpenter numbers nodes from the last rank, so every node before the protected one is renumbered.
@@ -49,7 +49,7 @@ fn belay_writes_the_pods_of_the_changed_node_alone_and_gives_way_to_karpenters_o
         }
         rows.push(karpenter_and_a_new_node(&scene).await?);
         scene.clear().await?;
-        let belay = cluster.install_belay(on(ns, STAND_DOWN)).await?;
+        let belay = cluster.install_belay(costs_enabled(ns, STAND_DOWN)).await?;
         let new = belay_and_a_new_node(&scene, &belay).await?;
         ensure!(new.of_others == 0, "{new:?}");
         rows.push(new);
@@ -105,16 +105,19 @@ async fn belay_and_a_new_node(scene: &Scene<'_>, belay: &Belay) -> anyhow::Resul
 async fn belay_ranks(scene: &Scene<'_>, belay: &Belay, protected: &[&String]) -> anyhow::Result<Vec<String>> {
     let ranked = async || {
         let pods = scene.pods().await?;
-        ensure!(pods.iter().all(|pod| is_belays(pod) || protected.contains(&&pod.node)), "some values are not Belay's");
-        ensure_ranked_but(&pods, protected)
+        ensure!(
+            pods.iter().all(|pod| has_belay_cost(pod) || protected.contains(&&pod.node)),
+            "some values are not Belay's"
+        );
+        ensure_ranked_except(&pods, protected)
     };
     scene.ns.eventually("Belay to have ranked the nodes", PATIENCE, ranked).await?;
-    passes(scene, belay, 2).await?;
+    wait_for_passes(scene, belay, 2).await?;
     ranked().await
 }
 
 /// Waits until Belay has completed `count` more ranking passes.
-pub(crate) async fn passes(scene: &Scene<'_>, belay: &Belay, count: u64) -> anyhow::Result<()> {
+pub(crate) async fn wait_for_passes(scene: &Scene<'_>, belay: &Belay, count: u64) -> anyhow::Result<()> {
     let before = counted(belay, "belay_deletion_cost_passes_total", "").await?;
     let what = format!("Belay to make {count} passes");
     scene
@@ -162,7 +165,7 @@ async fn karpenter_ranks(scene: &Scene<'_>, protected: &[&String]) -> anyhow::Re
     let ranked = scene
         .ns
         .eventually("Karpenter to have ranked its nodes", PATIENCE, async || {
-            ensure_ranked_but(&scene.pods().await?, protected)
+            ensure_ranked_except(&scene.pods().await?, protected)
         })
         .await?;
     karpenter.stop().await;

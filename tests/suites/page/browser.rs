@@ -41,10 +41,10 @@ const FLAGS: [&str; 14] = [
 ];
 
 /// Timeout for a response on a loaded machine.
-const ANSWERS_WITHIN: Duration = Duration::from_mins(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Timeout for a graceful exit.
-const ENDS_WITHIN: Duration = Duration::from_secs(10);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A browser that shows one page.
 pub(crate) struct Browser {
@@ -53,7 +53,7 @@ pub(crate) struct Browser {
     messages: Receiver<Value>,
     /// Protocol events, oldest first.
     events: Vec<Value>,
-    asked: u64,
+    last_command_id: u64,
     session: Option<String>,
     /// The browser's directory, and a loopback address for the test's servers.
     pub(crate) instance: Instance,
@@ -68,14 +68,14 @@ impl Browser {
         let instance = Instance::claim()?;
         let mut command = guarded(Path::new("/bin/sh"));
         command.args(["-c", BY_PIPES]).arg(program).args(FLAGS);
-        command.arg(format!("--user-data-dir={}", instance.folder().join("profile").display()));
+        command.arg(format!("--user-data-dir={}", instance.work_dir().join("profile").display()));
         // Keep its other files in the instance directory too, so that they are deleted with it.
-        command.env("HOME", instance.folder()).env("TMPDIR", instance.folder());
+        command.env("HOME", instance.work_dir()).env("TMPDIR", instance.work_dir());
         if rustix::process::geteuid().is_root() {
             // Chromium's sandbox does not run as root.
             command.arg("--no-sandbox");
         }
-        let log = std::fs::File::create(instance.folder().join("chromium.log"))?;
+        let log = std::fs::File::create(instance.work_dir().join("chromium.log"))?;
         let mut process =
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log).spawn().map_err(explain_spawn_error)?;
         let input = process.stdin.take().context("Chromium has no input")?;
@@ -89,27 +89,28 @@ impl Browser {
                 }
             }
         });
-        let mut browser = Self { process, input, messages, events: Vec::new(), asked: 0, session: None, instance };
+        let mut browser =
+            Self { process, input, messages, events: Vec::new(), last_command_id: 0, session: None, instance };
         browser.attach().with_context(|| browser.log())?;
         browser.show(page)?;
         Ok(browser)
     }
 
     fn attach(&mut self) -> anyhow::Result<()> {
-        let target = self.ask("Target.createTarget", &json!({ "url": "about:blank" }))?;
+        let target = self.send_command("Target.createTarget", &json!({ "url": "about:blank" }))?;
         let target = json!({ "targetId": target["targetId"], "flatten": true });
-        let session = self.ask("Target.attachToTarget", &target)?;
+        let session = self.send_command("Target.attachToTarget", &target)?;
         self.session = Some(session["sessionId"].as_str().context("Chromium returned no session ID")?.to_owned());
-        self.ask("Network.enable", &json!({}))?;
-        self.ask("Page.enable", &json!({}))?;
-        self.ask("Page.setLifecycleEventsEnabled", &json!({ "enabled": true })).map(drop)
+        self.send_command("Network.enable", &json!({}))?;
+        self.send_command("Page.enable", &json!({}))?;
+        self.send_command("Page.setLifecycleEventsEnabled", &json!({ "enabled": true })).map(drop)
     }
 
     /// Navigates to a file and waits until it has loaded.
     pub(crate) fn show(&mut self, page: &Path) -> anyhow::Result<()> {
         self.events.clear();
         let page = page.canonicalize().with_context(|| format!("cannot find {}", page.display()))?;
-        let answer = self.ask("Page.navigate", &json!({ "url": format!("file://{}", page.display()) }))?;
+        let answer = self.send_command("Page.navigate", &json!({ "url": format!("file://{}", page.display()) }))?;
         ensure!(answer["errorText"].is_null(), "Chromium cannot load {}: {}", page.display(), answer["errorText"]);
         let is_loaded =
             |event: &Value| event["params"]["name"] == "load" && event["params"]["loaderId"] == answer["loaderId"];
@@ -123,7 +124,7 @@ impl Browser {
     /// Evaluates an expression in the page. A promise is awaited.
     pub(crate) fn evaluate(&mut self, expression: &str) -> anyhow::Result<Value> {
         let ask = json!({ "expression": expression, "returnByValue": true, "awaitPromise": true });
-        let mut answer = self.ask("Runtime.evaluate", &ask)?;
+        let mut answer = self.send_command("Runtime.evaluate", &ask)?;
         ensure!(answer["exceptionDetails"].is_null(), "{expression}\nthrew {}", answer["exceptionDetails"]);
         Ok(answer["result"]["value"].take())
     }
@@ -132,7 +133,7 @@ impl Browser {
     pub(crate) fn press(&mut self, key: &str, code: u32) -> anyhow::Result<()> {
         for event in ["rawKeyDown", "keyUp"] {
             let ask = json!({ "type": event, "key": key, "code": key, "windowsVirtualKeyCode": code });
-            self.ask("Input.dispatchKeyEvent", &ask)?;
+            self.send_command("Input.dispatchKeyEvent", &ask)?;
         }
         Ok(())
     }
@@ -140,13 +141,13 @@ impl Browser {
     /// Sets the viewport width.
     pub(crate) fn resize(&mut self, width: u32) -> anyhow::Result<()> {
         let ask = json!({ "width": width, "height": 900, "deviceScaleFactor": 1, "mobile": false });
-        self.ask("Emulation.setDeviceMetricsOverride", &ask).map(drop)
+        self.send_command("Emulation.setDeviceMetricsOverride", &ask).map(drop)
     }
 
     /// Emulates a media type (`screen` or `print`) and a color scheme (`light` or `dark`).
     pub(crate) fn emulate(&mut self, media: &str, scheme: &str) -> anyhow::Result<()> {
         let features = json!([{ "name": "prefers-color-scheme", "value": scheme }]);
-        self.ask("Emulation.setEmulatedMedia", &json!({ "media": media, "features": features })).map(drop)
+        self.send_command("Emulation.setEmulatedMedia", &json!({ "media": media, "features": features })).map(drop)
     }
 
     /// Returns the URLs requested since the last navigation, starting with the page itself.
@@ -156,9 +157,9 @@ impl Browser {
     }
 
     /// Sends a protocol command and returns its result.
-    pub(crate) fn ask(&mut self, method: &str, params: &Value) -> anyhow::Result<Value> {
-        self.asked += 1;
-        let mut message = json!({ "id": self.asked, "method": method, "params": params });
+    pub(crate) fn send_command(&mut self, method: &str, params: &Value) -> anyhow::Result<Value> {
+        self.last_command_id += 1;
+        let mut message = json!({ "id": self.last_command_id, "method": method, "params": params });
         if let Some(session) = &self.session {
             message["sessionId"] = json!(session);
         }
@@ -167,7 +168,7 @@ impl Browser {
         self.input.write_all(&bytes).with_context(|| format!("{method}: Chromium has exited"))?;
         loop {
             let mut answer = self.next().with_context(|| method.to_owned())?;
-            if answer["id"] != self.asked {
+            if answer["id"] != self.last_command_id {
                 self.events.push(answer);
             } else if answer["error"].is_null() {
                 return Ok(answer["result"].take());
@@ -178,11 +179,11 @@ impl Browser {
     }
 
     fn next(&mut self) -> anyhow::Result<Value> {
-        self.messages.recv_timeout(ANSWERS_WITHIN).map_err(|error| anyhow!("no response from Chromium: {error}"))
+        self.messages.recv_timeout(RESPONSE_TIMEOUT).map_err(|error| anyhow!("no response from Chromium: {error}"))
     }
 
     fn log(&self) -> String {
-        let path: PathBuf = self.instance.folder().join("chromium.log");
+        let path: PathBuf = self.instance.work_dir().join("chromium.log");
         format!("Chromium's log:\n{}", belay_e2e::process::tail(&path, 20))
     }
 }
@@ -190,10 +191,10 @@ impl Browser {
 impl Drop for Browser {
     fn drop(&mut self) {
         self.session = None;
-        let _ = self.ask("Browser.close", &json!({}));
+        let _ = self.send_command("Browser.close", &json!({}));
         // The pipe closes when Chromium exits.
         let began = Instant::now();
-        while began.elapsed() < ENDS_WITHIN && self.messages.recv_timeout(ENDS_WITHIN).is_ok() {}
+        while began.elapsed() < EXIT_TIMEOUT && self.messages.recv_timeout(EXIT_TIMEOUT).is_ok() {}
         // Kill any helper processes that remain in its process group.
         if let Some(group) = i32::try_from(self.process.id()).ok().and_then(Pid::from_raw) {
             let _ = kill_process_group(group, Signal::KILL);

@@ -22,7 +22,7 @@ async fn costs(ns: &Namespace, node: &str) -> anyhow::Result<Vec<i32>> {
 }
 
 #[test]
-fn a_scale_down_empties_the_node_of_the_plan_though_it_is_the_fuller_one() {
+fn scale_down_empties_planned_node_even_if_fuller() {
     test_alone("plan-costs", async |ns: &Namespace| {
         let dear = node(ns, "9").await?;
         let web = ns.web("web").replicas(8).grace(1).create().await?;

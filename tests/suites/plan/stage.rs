@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::world::{Belay, Namespace, USERS};
+use belay_e2e::world::{BELAY_USER_PREFIX, Belay, Namespace};
 use k8s_openapi::api::core::v1::PodSpec;
 use serde_json::{Value, json};
 
@@ -38,7 +38,11 @@ pub(crate) async fn published(ns: &Namespace) -> anyhow::Result<Value> {
 }
 
 /// Waits until the published plan is exhaustive, satisfies the predicate, and matches the output of `belay plan`.
-pub(crate) async fn agrees(ns: &Namespace, belay: &Belay, is_it: impl Fn(&Value) -> bool) -> anyhow::Result<Value> {
+pub(crate) async fn wait_for_matching_plan(
+    ns: &Namespace,
+    belay: &Belay,
+    is_it: impl Fn(&Value) -> bool,
+) -> anyhow::Result<Value> {
     ns.eventually("the ConsolidationPlan matches `belay plan`", SOON, async || {
         let plan = published(ns).await?;
         ensure!(is_it(&plan) && plan["exhausted"] == true, "{plan}");
@@ -55,13 +59,13 @@ pub(crate) async fn agrees(ns: &Namespace, belay: &Belay, is_it: impl Fn(&Value)
 
 /// Counts Belay's writes of the plan and its Events in the audit log.
 pub(crate) fn writes(ns: &Namespace) -> anyhow::Result<usize> {
-    let all = ns.cluster().writes_by(USERS)?;
+    let all = ns.cluster().writes_by(BELAY_USER_PREFIX)?;
     Ok(all.iter().filter(|it| it.resource.contains("consolidationplans") || it.name.starts_with("cluster.")).count())
 }
 
 /// Transfers the Lease to the other replica, and waits until it has published its plan. Killing the leader would change
 /// a pod, and therefore the plan's input.
-pub(crate) async fn another_leads(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
+pub(crate) async fn transfer_leadership(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
     let old = belay.leader().await?;
     let new = belay.controller_pods().await?.into_iter().find(|pod| pod.uid != old.uid).context("no other replica")?;
     let patch = format!("--patch={}", json!({"spec": {"holderIdentity": new.name}}));

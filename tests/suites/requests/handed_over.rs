@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::eviction_requests::{IMPERATIVE, Player};
+use belay_e2e::eviction_requests::{EvictionRequestSimulator, IMPERATIVE};
 use belay_e2e::world::Namespace;
 use jiff::Timestamp;
 use serde_json::Value;
 
-use crate::busy_support::{DOING, does, worker};
+use crate::busy_support::{DOING, set_activity, worker};
 use crate::requests::stage::{
-    REQUESTER, RESPONDER, eviction, evictions_answered, is, protected_before, report, requested, responders,
+    REQUESTER, RESPONDER, eviction, eviction_status_codes, has_condition, protected_before, report, requested,
+    responders,
 };
 use crate::support::{SOON, hold_in_phase, hold_of, restarts};
 
@@ -19,14 +20,14 @@ fn time(value: &Value) -> anyhow::Result<Timestamp> {
 }
 
 #[test]
-fn a_requested_pod_is_handed_over_with_its_progress_told_and_no_request_fails() {
-    requested("requested", async |ns: &Namespace, player: &Player| {
+fn request_starts_handover_and_reports_progress() {
+    requested("requested", async |ns: &Namespace, player: &EvictionRequestSimulator| {
         ns.nodes(2).await?;
         // Long enough for two progress reports, which are 20 seconds apart.
         let slow = ns.web("web").ready_after(Duration::from_secs(24)).pre_stop(3);
         let (web, victim) = protected_before(slow, "").await?;
         let load = ns.load("web", 50).await?;
-        load.ok(20, SOON).await?;
+        load.wait_for_successes(20, SOON).await?;
 
         player.request(&victim, REQUESTER).await?;
         let told =
@@ -50,13 +51,13 @@ fn a_requested_pod_is_handed_over_with_its_progress_told_and_no_request_fails() 
         let apart = time(&later["heartbeatTime"])?.duration_since(time(&reported["heartbeatTime"])?);
         ensure!(apart.as_secs() >= 20, "reports {apart:#} apart");
 
-        let done = |eviction: &Value| is(eviction, "TargetEvicted", "PodDeleted");
+        let done = |eviction: &Value| has_condition(eviction, "TargetEvicted", "PodDeleted");
         let last = eviction(ns, player, &victim, "has succeeded", done).await?;
         let (state, reported) = report(&last, RESPONDER)?;
         let message = reported["message"].as_str().unwrap_or_default();
         ensure!(state == "Completed" && reported["completionTime"].is_string(), "{state}: {reported}");
         ensure!(message.starts_with("HandedOver: replacement pod web-"), "{message}");
-        let answered = evictions_answered(ns)?;
+        let answered = eviction_status_codes(ns)?;
         ensure!(answered.iter().all(|code| *code == 201), "the last responder's calls were answered {answered:?}");
 
         let hold = hold_in_phase(ns, &victim, "Completed").await?;
@@ -70,20 +71,20 @@ fn a_requested_pod_is_handed_over_with_its_progress_told_and_no_request_fails() 
 }
 
 #[test]
-fn a_requested_pod_of_a_workload_that_scales_goes_when_its_stand_in_serves() {
-    requested("scale", async |ns: &Namespace, player: &Player| {
+fn request_with_scale_completes_when_surge_pod_is_ready() {
+    requested("scale", async |ns: &Namespace, player: &EvictionRequestSimulator| {
         ns.nodes(2).await?;
         let slow = ns.web("web").ready_after(Duration::from_secs(3)).pre_stop(3);
         let (web, victim) = protected_before(slow, "handover: Scale").await?;
         let load = ns.load("web", 50).await?;
-        load.ok(20, SOON).await?;
+        load.wait_for_successes(20, SOON).await?;
         player.request(&victim, REQUESTER).await?;
-        let done = |eviction: &Value| is(eviction, "TargetEvicted", "PodDeleted");
+        let done = |eviction: &Value| has_condition(eviction, "TargetEvicted", "PodDeleted");
         let last = eviction(ns, player, &victim, "has succeeded", done).await?;
         let (state, reported) = report(&last, RESPONDER)?;
         let message = reported["message"].as_str().unwrap_or_default();
         ensure!(state == "Completed" && message.starts_with("HandedOver: "), "{state}: {reported}");
-        let answered = evictions_answered(ns)?;
+        let answered = eviction_status_codes(ns)?;
         ensure!(answered.iter().all(|code| *code == 201), "the last responder's calls were answered {answered:?}");
         ns.eventually("the replicas are as before", SOON, async || {
             let deployment = web.deployment().await?;
@@ -99,8 +100,8 @@ fn a_requested_pod_of_a_workload_that_scales_goes_when_its_stand_in_serves() {
 }
 
 #[test]
-fn a_requested_busy_pod_stays_until_its_job_ends_and_then_goes_at_the_first_call() {
-    requested("busy", async |ns: &Namespace, player: &Player| {
+fn request_for_busy_pod_completes_when_job_ends() {
+    requested("busy", async |ns: &Namespace, player: &EvictionRequestSimulator| {
         ns.nodes(1).await?;
         worker(ns, "worker", "patient", "working").await?;
         let pod = ns.ready("worker", SOON).await?;
@@ -111,13 +112,13 @@ fn a_requested_busy_pod_stays_until_its_job_ends_and_then_goes_at_the_first_call
         eviction(ns, player, &pod, "has a message", told).await?;
         let hold = hold_of(ns, &pod).await?;
         ensure!(hold["spec"]["reason"] == "Busy" && hold["spec"]["trigger"] == "EvictionRequest", "{hold}");
-        ensure!(evictions_answered(ns)?.is_empty());
-        does(ns, "worker", "nothing").await?;
-        let done = |eviction: &Value| is(eviction, "TargetEvicted", "PodDeleted");
+        ensure!(eviction_status_codes(ns)?.is_empty());
+        set_activity(ns, "worker", "nothing").await?;
+        let done = |eviction: &Value| has_condition(eviction, "TargetEvicted", "PodDeleted");
         let last =
             eviction(ns, player, &pod, "has succeeded", done).await.with_context(|| format!("{DOING} nothing"))?;
         ensure!(report(&last, RESPONDER)?.0 == "Completed" && report(&last, IMPERATIVE)?.0 == "Completed", "{last}");
-        let answered = evictions_answered(ns)?;
+        let answered = eviction_status_codes(ns)?;
         ensure!(answered == [201], "the last responder's calls were answered {answered:?}");
         Ok(())
     });

@@ -1,22 +1,23 @@
 //! Pods that Belay passes to the next responder because they are unprotected, unsupported or past their deadline.
 
 use anyhow::ensure;
-use belay_e2e::eviction_requests::{IMPERATIVE, Player};
+use belay_e2e::eviction_requests::{EvictionRequestSimulator, IMPERATIVE};
 use belay_e2e::world::Namespace;
 use serde_json::{Value, json};
 
 use crate::requests::stage::{
-    REQUESTER, RESPONDER, eviction, evictions_answered, is, protected_before, report, requested, responders,
+    REQUESTER, RESPONDER, eviction, eviction_status_codes, has_condition, protected_before, report, requested,
+    responders,
 };
 use crate::support::{SOON, hold_in_phase, holds};
 
 fn is_done(eviction: &Value) -> bool {
-    is(eviction, "TargetEvicted", "PodDeleted")
+    has_condition(eviction, "TargetEvicted", "PodDeleted")
 }
 
 #[test]
-fn a_pod_of_no_concern_names_no_responder_and_is_evicted_at_once() {
-    requested("unprotected", async |ns: &Namespace, player: &Player| {
+fn unprotected_pod_has_no_responder_and_is_evicted() {
+    requested("unprotected", async |ns: &Namespace, player: &EvictionRequestSimulator| {
         ns.nodes(1).await?;
         let web = ns.web("web").grace(1).create().await?;
         web.available(SOON).await?;
@@ -25,14 +26,14 @@ fn a_pod_of_no_concern_names_no_responder_and_is_evicted_at_once() {
         player.request(&pod, REQUESTER).await?;
         let last = eviction(ns, player, &pod, "has succeeded", is_done).await?;
         ensure!(report(&last, RESPONDER).is_err() && report(&last, IMPERATIVE)?.0 == "Completed", "{last}");
-        ensure!(holds(ns).await?.is_empty() && evictions_answered(ns)? == [201]);
+        ensure!(holds(ns).await?.is_empty() && eviction_status_codes(ns)? == [201]);
         Ok(())
     });
 }
 
 #[test]
-fn a_pod_that_cannot_be_handed_over_is_left_at_once_and_the_reason_is_told() {
-    requested("paused", async |ns: &Namespace, player: &Player| {
+fn unsupported_pod_is_passed_on_with_reason() {
+    requested("paused", async |ns: &Namespace, player: &EvictionRequestSimulator| {
         ns.nodes(1).await?;
         let (web, pod) = protected_before(ns.web("web").grace(1), "").await?;
         web.patch(json!({ "spec": { "paused": true } })).await?;
@@ -42,14 +43,14 @@ fn a_pod_that_cannot_be_handed_over_is_left_at_once_and_the_reason_is_told() {
         let (state, reported) = report(&last, RESPONDER)?;
         let message = reported["message"].as_str().unwrap_or_default();
         ensure!(state == "Completed" && message.starts_with("Paused: not protected"), "{state}: {reported}");
-        ensure!(holds(ns).await?.is_empty() && evictions_answered(ns)? == [201]);
+        ensure!(holds(ns).await?.is_empty() && eviction_status_codes(ns)? == [201]);
         Ok(())
     });
 }
 
 #[test]
-fn a_handover_that_does_not_come_in_time_is_left_at_its_deadline() {
-    requested("deadline", async |ns: &Namespace, player: &Player| {
+fn expired_handover_is_passed_on_at_deadline() {
+    requested("deadline", async |ns: &Namespace, player: &EvictionRequestSimulator| {
         ns.nodes(2).await?;
         // The template annotation keeps every replacement pod from becoming ready.
         let web = ns.web("web").grace(1);
@@ -64,20 +65,20 @@ fn a_handover_that_does_not_come_in_time_is_left_at_its_deadline() {
         ensure!(state == "Completed" && message.starts_with("Expired: "), "{state}: {reported}");
         let hold = hold_in_phase(ns, &victim, "Released").await?;
         ensure!(hold["status"]["outcome"] == "Expired", "{hold}");
-        ensure!(evictions_answered(ns)? == [201], "{:?}", evictions_answered(ns)?);
+        ensure!(eviction_status_codes(ns)? == [201], "{:?}", eviction_status_codes(ns)?);
         Ok(())
     });
 }
 
 #[test]
-fn a_pod_that_was_there_before_its_policy_is_held_when_the_last_responder_calls() {
-    requested("before", async |ns: &Namespace, player: &Player| {
+fn pod_older_than_policy_is_held_by_webhook() {
+    requested("before", async |ns: &Namespace, player: &EvictionRequestSimulator| {
         ns.nodes(2).await?;
         let (_, victim) = crate::support::protected_web(ns.web("web").grace(1), "").await?;
         ensure!(responders(&victim).is_empty(), "unexpected responders: {:?}", responders(&victim));
         player.request(&victim, REQUESTER).await?;
         eviction(ns, player, &victim, "has succeeded", is_done).await?;
-        let answered = evictions_answered(ns)?;
+        let answered = eviction_status_codes(ns)?;
         ensure!(answered.first() == Some(&429), "the last responder's calls were answered {answered:?}");
         let hold = hold_in_phase(ns, &victim, "Completed").await?;
         ensure!(hold["spec"]["trigger"] == "Eviction" && hold["status"]["outcome"] == "HandedOver", "{hold}");

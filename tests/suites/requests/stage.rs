@@ -1,7 +1,7 @@
 //! Helpers for a cluster that serves `lifecycle.k8s.io`, and for pods that list Belay as a responder.
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::eviction_requests::Player;
+use belay_e2e::eviction_requests::EvictionRequestSimulator;
 use belay_e2e::world::{Cluster, Namespace, Options, PodInfo, Web, Workload, test_on};
 use serde_json::Value;
 
@@ -25,13 +25,16 @@ fn cluster() -> Cluster {
 }
 
 /// Runs a test in its own namespace, with Belay and a simulated evictionrequest-controller.
-pub(crate) fn requested(name: &str, body: impl AsyncFnOnce(&Namespace, &Player) -> anyhow::Result<()>) {
+pub(crate) fn requested(
+    name: &str,
+    body: impl AsyncFnOnce(&Namespace, &EvictionRequestSimulator) -> anyhow::Result<()>,
+) {
     test_on(&cluster(), name, async |ns: &Namespace| {
-        for definitions in busy_support::SYSTEMS {
-            ns.cluster().crds(definitions).await?;
+        for definitions in busy_support::PRESET_CRDS {
+            ns.cluster().install_crds(definitions).await?;
         }
         ns.cluster().belay_with(busy_support::values()?).await?;
-        let player = Player::start(ns);
+        let player = EvictionRequestSimulator::start(ns);
         body(ns, &player).await
     });
 }
@@ -71,7 +74,7 @@ pub(crate) fn report<'a>(eviction: &'a Value, name: &str) -> anyhow::Result<(&'a
 /// Waits until a pod's Eviction satisfies the predicate, and returns it.
 pub(crate) async fn eviction(
     ns: &Namespace,
-    player: &Player,
+    player: &EvictionRequestSimulator,
     pod: &PodInfo,
     what: &str,
     is_so: impl Fn(&Value) -> bool,
@@ -85,7 +88,7 @@ pub(crate) async fn eviction(
 }
 
 /// Returns whether an Eviction has a true condition with this type and reason.
-pub(crate) fn is(eviction: &Value, kind: &str, reason: &str) -> bool {
+pub(crate) fn has_condition(eviction: &Value, kind: &str, reason: &str) -> bool {
     let conditions = eviction["status"]["conditions"].as_array();
     conditions
         .into_iter()
@@ -94,7 +97,7 @@ pub(crate) fn is(eviction: &Value, kind: &str, reason: &str) -> bool {
 }
 
 /// Returns the status codes of the namespace's eviction API calls, oldest first.
-pub(crate) fn evictions_answered(ns: &Namespace) -> anyhow::Result<Vec<u16>> {
+pub(crate) fn eviction_status_codes(ns: &Namespace) -> anyhow::Result<Vec<u16>> {
     let all = ns.cluster().writes_by("")?;
     let here = all.into_iter().filter(|write| write.namespace == ns.name() && write.resource == "pods/eviction");
     Ok(here.map(|write| write.code).collect())

@@ -8,10 +8,10 @@ use crate::requests::stage::responders;
 use crate::support::{SOON, hold_in_phase, policy, protected};
 
 #[test]
-fn without_the_api_no_pod_names_a_responder_nothing_fails_and_a_drain_is_held_as_ever() {
+fn holds_work_without_eviction_request_api() {
     test_on(&Cluster::shared("requests-unserved"), "unserved", async |ns: &Namespace| {
-        for definitions in busy_support::SYSTEMS {
-            ns.cluster().crds(definitions).await?;
+        for definitions in busy_support::PRESET_CRDS {
+            ns.cluster().install_crds(definitions).await?;
         }
         let belay = ns.cluster().belay_with(busy_support::values()?).await?;
         ns.nodes(2).await?;

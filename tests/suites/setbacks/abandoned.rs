@@ -6,8 +6,8 @@ use belay_e2e::world::{Namespace, PodInfo};
 use serde_json::json;
 
 use crate::setbacks::stage::{
-    A_WHILE, ABANDONED_WITHIN, at_rest, ends_as, handed_over_with_room, held_with, rehearsal_says, setback,
-    status_says, without_room,
+    A_WHILE, ABANDONED_WITHIN, at_rest, dry_run_reports, ends_as, handed_over_to_new_node, held_with,
+    policy_status_contains, setback, without_capacity,
 };
 use crate::support::{SOON, condition, hold_in_phase, hold_of, policy, protected, protected_web};
 
@@ -20,23 +20,23 @@ async fn drain_is_over(ns: &Namespace) -> anyhow::Result<()> {
 }
 
 /// Checks that the next eviction starts a new hold, and that a single request is enough to complete the handover.
-async fn held_anew(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<()> {
+async fn held_again(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<()> {
     held_with(ns, victim, "belay: holding").await?;
     hold_in_phase(ns, victim, "Active").await?;
-    handed_over_with_room(ns, victim).await
+    handed_over_to_new_node(ns, victim).await
 }
 
 fn expired_and_drained_again(name: &str, spec: &str) {
     setback(name, async |ns: &Namespace| {
-        let (web, victim) = without_room(ns.web("web"), &format!("readinessDeadlineSeconds: 10\n{spec}")).await?;
+        let (web, victim) = without_capacity(ns.web("web"), &format!("readinessDeadlineSeconds: 10\n{spec}")).await?;
         held_with(ns, &victim, "belay: holding").await?;
         ends_as(ns, &victim, "Expired").await?;
         condition(ns, "web", "Protected", "False", "Released").await?;
-        rehearsal_says(ns, &victim, "is allowed because its handover failed (Expired").await?;
+        dry_run_reports(ns, &victim, "is allowed because its handover failed (Expired").await?;
         ns.apply(&policy("web", spec)).await?;
         drain_is_over(ns).await?;
         protected(ns, "web").await?;
-        held_anew(ns, &victim).await?;
+        held_again(ns, &victim).await?;
         at_rest(ns, &web, 1).await
     });
 }
@@ -57,14 +57,14 @@ fn a_pod_whose_surge_expired_is_held_in_its_next_drain() {
 }
 
 #[test]
-fn a_restart_without_a_node_is_withdrawn_when_nobody_asks_any_more() {
+fn unschedulable_restart_is_rolled_back_when_abandoned() {
     setback("given-up", async |ns: &Namespace| {
-        let (web, victim) = without_room(ns.web("web"), "").await?;
+        let (web, victim) = without_capacity(ns.web("web"), "").await?;
         held_with(ns, &victim, "is unschedulable").await?;
         drain_is_over(ns).await?;
         ensure!(ends_as(ns, &victim, "Abandoned").await?.contains("rolling back the restart"));
         at_rest(ns, &web, 1).await?;
-        held_anew(ns, &victim).await
+        held_again(ns, &victim).await
     });
 }
 
@@ -87,7 +87,7 @@ async fn node_that_starts_nothing(ns: &Namespace) -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_restart_that_waits_for_the_old_pods_volume_says_so_and_is_withdrawn() {
+fn restart_blocked_by_volume_is_reported_and_rolled_back() {
     setback("volume", async |ns: &Namespace| {
         let name = ns.name();
         ns.apply(&format!(
@@ -101,12 +101,12 @@ fn a_restart_that_waits_for_the_old_pods_volume_says_so_and_is_withdrawn() {
             let volumes = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]);
             deployment.spec.template.spec.get_or_insert_default().volumes = serde_json::from_value(volumes).ok();
         });
-        let (web, victim) = without_room(web, "").await?;
+        let (web, victim) = without_capacity(web, "").await?;
         condition(ns, "web", "ZeroDowntimeUpdateStrategy", "False", "ReadWriteOnceVolume").await?;
         held_with(ns, &victim, "is unschedulable").await?;
         node_that_starts_nothing(ns).await?;
         held_with(ns, &victim, "waiting for ReadWriteOnce PersistentVolumeClaim data").await?;
-        status_says(ns, &format!("the handover of {} is blocked", victim.name)).await?;
+        policy_status_contains(ns, &format!("the handover of {} is blocked", victim.name)).await?;
         drain_is_over(ns).await?;
         at_rest(ns, &web, 1).await?;
         ensure!(web.only_pod().await?.uid == victim.uid);
@@ -115,9 +115,9 @@ fn a_restart_that_waits_for_the_old_pods_volume_says_so_and_is_withdrawn() {
 }
 
 #[test]
-fn a_replacement_that_is_only_slow_is_left_to_come() {
+fn slow_replacement_is_not_rolled_back() {
     setback("slow", async |ns: &Namespace| {
-        let (web, victim) = without_room(ns.web("web"), "readinessDeadlineSeconds: 120").await?;
+        let (web, victim) = without_capacity(ns.web("web"), "readinessDeadlineSeconds: 120").await?;
         held_with(ns, &victim, "is unschedulable").await?;
         node_that_starts_nothing(ns).await?;
         drain_is_over(ns).await?;
@@ -128,7 +128,7 @@ fn a_replacement_that_is_only_slow_is_left_to_come() {
 }
 
 #[test]
-fn what_began_by_itself_and_failed_begins_again_when_the_node_has_stayed_in_between() {
+fn failed_on_doom_handover_restarts_after_new_cordon() {
     setback("again-doom", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let (web, victim) = protected_web(ns.web("web"), "trigger: OnDoom\nreadinessDeadlineSeconds: 8").await?;
@@ -141,11 +141,11 @@ fn what_began_by_itself_and_failed_begins_again_when_the_node_has_stayed_in_betw
             Ok(())
         })
         .await?;
-        rehearsal_says(ns, &victim, "waiting for Belay to restart").await?;
+        dry_run_reports(ns, &victim, "waiting for Belay to restart").await?;
         ns.uncordon(&victim.node).await?;
         hold_in_phase(ns, &victim, "Completed").await?;
         ns.cordon(&victim.node).await?;
         hold_in_phase(ns, &victim, "Active").await?;
-        handed_over_with_room(ns, &victim).await
+        handed_over_to_new_node(ns, &victim).await
     });
 }

@@ -6,12 +6,12 @@ use kube::ResourceExt as _;
 
 use crate::handover::surge;
 use crate::setbacks::stage::{
-    A_WHILE, at_rest, ends_as, handed_over_with_room, held_with, released, rollout, setback, stays_held,
+    A_WHILE, at_rest, ends_as, handed_over_to_new_node, held_with, roll_out_version, rollout, setback, stays_held,
 };
 use crate::support::{SOON, protected_web};
 
 /// Checks that the versions `first`, `good` and `bad` have one revision each, and that an undo restores `good`.
-async fn undo_brings_the_good_release(ns: &Namespace, web: &Workload) -> anyhow::Result<()> {
+async fn undo_restores_good_version(ns: &Namespace, web: &Workload) -> anyhow::Result<()> {
     web.available(SOON).await?;
     ns.eventually("each version has one revision", SOON, async || {
         let sets = web.replica_sets().await?.len();
@@ -27,38 +27,38 @@ async fn undo_brings_the_good_release(ns: &Namespace, web: &Workload) -> anyhow:
 }
 
 #[test]
-fn an_undo_after_a_drain_goes_to_the_release_before() {
+fn undo_after_drain_restores_previous_version() {
     for (name, recreate) in [("undo-rolling", false), ("undo-recreate", true)] {
         setback(name, async |ns: &Namespace| {
             ns.nodes(2).await?;
             let (web, _) = protected_web(if recreate { ns.web("web").recreate() } else { ns.web("web") }, "").await?;
-            released(&web, "good").await?;
-            let victim = released(&web, "bad").await?;
+            roll_out_version(&web, "good").await?;
+            let victim = roll_out_version(&web, "bad").await?;
             let exit = ns.drain(&victim.node, &[]).await?.exit(SOON).await?;
             ensure!(exit.success() && exit.text().contains("belay: holding"), "{exit}");
-            undo_brings_the_good_release(ns, &web).await
+            undo_restores_good_version(ns, &web).await
         });
     }
 }
 
 #[test]
-fn an_undo_after_a_withdrawn_restart_goes_to_the_release_before() {
+fn undo_after_rolled_back_restart_restores_previous_version() {
     setback("undo-withdrawn", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let (web, _) = protected_web(ns.web("web"), "readinessDeadlineSeconds: 8").await?;
-        released(&web, "good").await?;
-        let victim = released(&web, "bad").await?;
+        roll_out_version(&web, "good").await?;
+        let victim = roll_out_version(&web, "bad").await?;
         ns.cordon(&victim.node).await?;
         held_with(ns, &victim, "belay: holding").await?;
         ends_as(ns, &victim, "Expired").await?;
         web.available(SOON).await?;
         ns.uncordon(&victim.node).await?;
-        undo_brings_the_good_release(ns, &web).await
+        undo_restores_good_version(ns, &web).await
     });
 }
 
 #[test]
-fn a_budget_finds_the_owner_of_the_old_pod_for_as_long_as_that_takes_to_end() {
+fn old_replica_set_is_kept_for_pdb_while_pod_terminates() {
     setback("ending", async |ns: &Namespace| {
         ns.nodes(2).await?;
         let (web, victim) = protected_web(ns.web("web").grace(600).pre_stop(600), "").await?;
@@ -78,7 +78,7 @@ fn a_budget_finds_the_owner_of_the_old_pod_for_as_long_as_that_takes_to_end() {
 }
 
 #[test]
-fn the_template_of_the_victim_comes_back_to_the_node_of_its_replacement() {
+fn reverted_template_can_schedule_on_replacement_node() {
     setback("way-back", async |ns: &Namespace| {
         ns.nodes(2).await?;
         let (web, victim) = protected_web(ns.web("web"), "").await?;
@@ -90,11 +90,11 @@ fn the_template_of_the_victim_comes_back_to_the_node_of_its_replacement() {
 }
 
 #[test]
-fn an_undo_neither_leaves_a_surge_standing_nor_brings_an_old_one_back() {
+fn undo_neither_leaks_nor_revives_surge() {
     setback("undo-surge", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let (web, _) = protected_web(ns.web("web"), "handover: Scale").await?;
-        let victim = released(&web, "bad").await?;
+        let victim = roll_out_version(&web, "bad").await?;
         ns.cordon(&victim.node).await?;
         held_with(ns, &victim, "is unschedulable").await?;
         rollout(ns, "undo").await?;
@@ -113,19 +113,19 @@ fn an_undo_neither_leaves_a_surge_standing_nor_brings_an_old_one_back() {
 }
 
 #[test]
-fn what_a_deleted_autoscaler_had_raised_is_put_back() {
+fn replicas_are_restored_after_autoscaler_is_deleted() {
     setback("autoscaler-deleted", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let (web, victim) = protected_web(ns.web("web"), "handover: Scale").await?;
         ns.kubectl(["autoscale", "deployment/web", "--min=1", "--max=4"]).ok().await?;
-        crate::setbacks::stage::status_says(ns, "HorizontalPodAutoscaler").await?;
+        crate::setbacks::stage::policy_status_contains(ns, "HorizontalPodAutoscaler").await?;
         ns.cordon(&victim.node).await?;
         held_with(ns, &victim, "is unschedulable").await?;
         surge::begun(ns, "horizontalpodautoscaler", "web").await?;
         stays_held(ns, &victim).await?;
         ns.kubectl(["delete", "horizontalpodautoscaler/web"]).ok().await?;
         stays_held(ns, &victim).await?;
-        handed_over_with_room(ns, &victim).await?;
+        handed_over_to_new_node(ns, &victim).await?;
         at_rest(ns, &web, 1).await
     });
 }

@@ -3,23 +3,25 @@
 use anyhow::ensure;
 use belay_e2e::world::{Namespace, PodInfo, Workload};
 
-use crate::setbacks::stage::{ends_as, handed_over_with_room, held_with, rollout, setback, stays_held, without_room};
-use crate::support::{events_with, evict_until_it_passes, hold_in_phase};
+use crate::setbacks::stage::{
+    ends_as, handed_over_to_new_node, held_with, rollout, setback, stays_held, without_capacity,
+};
+use crate::support::{events_with, evict_until_allowed, hold_in_phase};
 
 /// Runs an action while the replacement is unschedulable. The pod must stay held until a node is added.
-fn goes_on_after(name: &str, deed: impl AsyncFnOnce(&Namespace, &Workload, &PodInfo) -> anyhow::Result<()>) {
+fn hold_survives(name: &str, deed: impl AsyncFnOnce(&Namespace, &Workload, &PodInfo) -> anyhow::Result<()>) {
     setback(name, async |ns: &Namespace| {
-        let (web, victim) = without_room(ns.web("web"), "").await?;
+        let (web, victim) = without_capacity(ns.web("web"), "").await?;
         held_with(ns, &victim, "is unschedulable").await?;
         deed(ns, &web, &victim).await?;
         stays_held(ns, &victim).await?;
-        handed_over_with_room(ns, &victim).await
+        handed_over_to_new_node(ns, &victim).await
     });
 }
 
 #[test]
 fn a_hold_outlasts_the_progress_deadline() {
-    goes_on_after("progress", async |ns, web, _| {
+    hold_survives("progress", async |ns, web, _| {
         web.patch(serde_json::json!({"spec": {"progressDeadlineSeconds": 1}})).await?;
         ns.kubectl(["wait", "deployment/web", "--for=condition=Progressing=False", "--timeout=60s"])
             .ok()
@@ -30,17 +32,17 @@ fn a_hold_outlasts_the_progress_deadline() {
 
 #[test]
 fn a_hold_outlasts_a_pause() {
-    goes_on_after("pause", async |ns, _, _| rollout(ns, "pause").await.map(drop));
+    hold_survives("pause", async |ns, _, _| rollout(ns, "pause").await.map(drop));
 }
 
 #[test]
 fn a_hold_outlasts_a_second_replica_that_has_yet_to_start() {
-    goes_on_after("scaled-up", async |_, web, _| web.scale(2).await.map(drop));
+    hold_survives("scaled-up", async |_, web, _| web.scale(2).await.map(drop));
 }
 
 #[test]
 fn a_hold_outlasts_one_undo() {
-    goes_on_after("undone", async |ns, _, _| {
+    hold_survives("undone", async |ns, _, _| {
         rollout(ns, "undo").await?;
         events_with(ns, "web", &["RestartRenewed"]).await.map(drop)
     });
@@ -48,7 +50,7 @@ fn a_hold_outlasts_one_undo() {
 
 #[test]
 fn a_pod_that_is_opted_out_and_in_again_is_held_again() {
-    goes_on_after("off-and-on", async |ns, web, victim| {
+    hold_survives("off-and-on", async |ns, web, victim| {
         ns.kubectl(["annotate", "deployment/web", "belay.dev/handover=Off"]).ok().await?;
         ends_as(ns, victim, "NotNeeded").await?;
         web.available(crate::support::SOON).await?;
@@ -60,9 +62,9 @@ fn a_pod_that_is_opted_out_and_in_again_is_held_again() {
 }
 
 #[test]
-fn the_second_undo_has_the_last_word() {
+fn second_undo_ends_handover() {
     setback("undone-twice", async |ns: &Namespace| {
-        let (web, victim) = without_room(ns.web("web"), "").await?;
+        let (web, victim) = without_capacity(ns.web("web"), "").await?;
         for told in ["HandoverStarted", "RestartRenewed"] {
             held_with(ns, &victim, "belay: holding").await?;
             events_with(ns, "web", &[told]).await?;
@@ -73,6 +75,6 @@ fn the_second_undo_has_the_last_word() {
         events_with(ns, "web", &["HandoverFailed"]).await?;
         let annotations = web.deployment().await?.spec.template.metadata.and_then(|meta| meta.annotations);
         ensure!(!annotations.unwrap_or_default().contains_key("belay.dev/restart"), "Belay restarted it a third time");
-        evict_until_it_passes(ns, &victim).await
+        evict_until_allowed(ns, &victim).await
     });
 }

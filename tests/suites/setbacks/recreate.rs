@@ -18,7 +18,7 @@ async fn running_and_not_ready(ns: &Namespace) -> anyhow::Result<(Workload, PodI
 }
 
 #[test]
-fn a_pod_that_is_not_ready_ends_before_the_next_one_starts() {
+fn unready_pod_stops_before_replacement_starts() {
     setback("unready", async |ns: &Namespace| {
         let (web, victim) = running_and_not_ready(ns).await?;
         held_with(ns, &victim, "strategy Recreate").await?;
@@ -34,7 +34,7 @@ fn a_pod_that_is_not_ready_ends_before_the_next_one_starts() {
 }
 
 #[test]
-fn a_pod_on_a_node_that_does_not_answer_passes() {
+fn eviction_from_unreachable_node_is_allowed() {
     setback("unreachable", async |ns: &Namespace| {
         let (_, victim) = running_and_not_ready(ns).await?;
         ensure!(explained(ns, &victim).await?["eviction"]["held"] == true);
@@ -47,7 +47,7 @@ fn a_pod_on_a_node_that_does_not_answer_passes() {
 }
 
 #[test]
-fn a_cordon_alone_restarts_nothing_and_a_removers_taint_does() {
+fn removal_taint_starts_restart_but_cordon_does_not() {
     setback("cordoned", async |ns: &Namespace| {
         ns.nodes(2).await?;
         let (_, victim) = protected_web(ns.web("web").recreate(), "trigger: OnDoom").await?;

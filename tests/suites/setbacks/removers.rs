@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{Pod, Toleration};
 use kube::api::EvictParams;
 use serde_json::json;
 
-use crate::setbacks::stage::{explained, held_with, setback, status_says, without_room};
+use crate::setbacks::stage::{explained, held_with, policy_status_contains, setback, without_capacity};
 use crate::support::{SOON, hold_in_phase};
 
 async fn preemption(ns: &Namespace, node: &str, message: &str) -> anyhow::Result<()> {
@@ -17,9 +17,9 @@ async fn preemption(ns: &Namespace, node: &str, message: &str) -> anyhow::Result
 }
 
 #[test]
-fn an_advisory_of_aks_shortens_no_hold_and_a_preemption_does_by_its_own_time() {
+fn aks_preemption_shortens_hold_but_advisory_does_not() {
     setback("aks", async |ns: &Namespace| {
-        let (_, victim) = without_room(ns.web("web"), "").await?;
+        let (_, victim) = without_capacity(ns.web("web"), "").await?;
         preemption(ns, &victim.node, "SpotRebalanceRecommendation Advisory: . For more information").await?;
         held_with(ns, &victim, "is unschedulable").await?;
         let hold = hold_in_phase(ns, &victim, "Active").await?;
@@ -42,9 +42,9 @@ async fn retry_after(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<u32> {
 }
 
 #[test]
-fn who_asks_without_a_pause_is_told_to_make_one() {
+fn client_that_retries_immediately_gets_retry_after() {
     setback("hasty", async |ns: &Namespace| {
-        let (_, victim) = without_room(ns.web("web"), "").await?;
+        let (_, victim) = without_capacity(ns.web("web"), "").await?;
         ensure!(retry_after(ns, &victim).await? == 0);
         ns.eventually("the denial sets Retry-After", SOON, async || {
             ensure!(retry_after(ns, &victim).await? == 5);
@@ -55,14 +55,14 @@ fn who_asks_without_a_pause_is_told_to_make_one() {
 }
 
 #[test]
-fn a_pod_that_karpenter_would_not_evict_is_told_of() {
+fn toleration_of_karpenter_taint_is_reported() {
     setback("tolerant", async |ns: &Namespace| {
         let web = ns.web("web").edit(|deployment| {
             let all = Toleration { operator: Some("Exists".into()), ..Toleration::default() };
             deployment.spec.template.spec.get_or_insert_default().tolerations.get_or_insert_default().push(all);
         });
-        let (_, pod) = without_room(web, "").await?;
-        status_says(ns, "Karpenter removes their nodes without evicting them first").await?;
+        let (_, pod) = without_capacity(web, "").await?;
+        policy_status_contains(ns, "Karpenter removes their nodes without evicting them first").await?;
         let explained = explained(ns, &pod).await?;
         let mut removers = explained["removers"].as_array().into_iter().flatten();
         let karpenter = removers.find(|one| one["remover"] == "Karpenter").context("no Karpenter")?;

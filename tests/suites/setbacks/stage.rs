@@ -24,7 +24,7 @@ pub(crate) fn setback(name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::
 }
 
 /// Creates a protected pod and cordons the only node. Replacement pods are unschedulable until the test adds a node.
-pub(crate) async fn without_room(web: Web<'_>, spec: &str) -> anyhow::Result<(Workload, PodInfo)> {
+pub(crate) async fn without_capacity(web: Web<'_>, spec: &str) -> anyhow::Result<(Workload, PodInfo)> {
     let ns = web.namespace();
     ns.nodes(1).await?;
     let (web, victim) = protected_web(web, spec).await?;
@@ -63,7 +63,7 @@ pub(crate) async fn ends_as(ns: &Namespace, victim: &PodInfo, outcome: &str) -> 
 }
 
 /// Adds a node and waits until the pod is handed over.
-pub(crate) async fn handed_over_with_room(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<()> {
+pub(crate) async fn handed_over_to_new_node(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<()> {
     ns.nodes(1).await?;
     ends_as(ns, victim, "HandedOver").await.map(drop)
 }
@@ -81,7 +81,7 @@ pub(crate) async fn at_rest(ns: &Namespace, web: &Workload, replicas: i32) -> an
 }
 
 /// Waits until the policy's status contains `words`.
-pub(crate) async fn status_says(ns: &Namespace, words: &str) -> anyhow::Result<()> {
+pub(crate) async fn policy_status_contains(ns: &Namespace, words: &str) -> anyhow::Result<()> {
     ns.eventually(&format!("the policy's status contains {words:?}"), SOON, async || {
         let status = ns.get("handoverpolicy", "web").await?["status"].to_string();
         ensure!(status.contains(words), "{status}");
@@ -91,7 +91,7 @@ pub(crate) async fn status_says(ns: &Namespace, words: &str) -> anyhow::Result<(
 }
 
 /// Waits until the output of a dry-run drain contains `words`, and checks that `belay explain pod` does too.
-pub(crate) async fn rehearsal_says(ns: &Namespace, pod: &PodInfo, words: &str) -> anyhow::Result<()> {
+pub(crate) async fn dry_run_reports(ns: &Namespace, pod: &PodInfo, words: &str) -> anyhow::Result<()> {
     ns.eventually(&format!("the dry run reports {words:?}"), SOON, async || {
         let exit = ns.drain(&pod.node, &["--dry-run=server"]).await?.exit(SOON).await?;
         ensure!(exit.text().contains(words), "{exit}");
@@ -105,7 +105,7 @@ pub(crate) async fn rehearsal_says(ns: &Namespace, pod: &PodInfo, words: &str) -
 
 pub(crate) async fn explained(ns: &Namespace, pod: &PodInfo) -> anyhow::Result<Value> {
     let args = ["explain", "pod", &pod.name, "-n", ns.name(), "-o", "json"];
-    Ok(serde_json::from_str(&belay_e2e::world::Belay::of(ns.cluster()).run(args).await?.ok().await?)?)
+    Ok(serde_json::from_str(&belay_e2e::world::Belay::in_cluster(ns.cluster()).run(args).await?.ok().await?)?)
 }
 
 /// Runs `kubectl rollout VERB` on the Deployment.
@@ -114,8 +114,8 @@ pub(crate) async fn rollout(ns: &Namespace, verb: &str) -> anyhow::Result<String
 }
 
 /// Rolls out a version, waits until it is available, and returns its pod.
-pub(crate) async fn released(web: &Workload, version: &str) -> anyhow::Result<PodInfo> {
-    web.release(version).await?;
+pub(crate) async fn roll_out_version(web: &Workload, version: &str) -> anyhow::Result<PodInfo> {
+    web.roll_out(version).await?;
     web.available(SOON).await?;
     web.only_pod().await
 }

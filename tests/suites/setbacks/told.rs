@@ -4,24 +4,26 @@ use anyhow::ensure;
 use belay_e2e::world::{FROZEN, Namespace, PodInfo};
 use serde_json::json;
 
-use crate::setbacks::stage::{at_rest, ends_as, held_with, rehearsal_says, setback, status_says, without_room};
-use crate::support::{SOON, events_with, evict_until_it_passes, protected_web};
+use crate::setbacks::stage::{
+    at_rest, dry_run_reports, ends_as, held_with, policy_status_contains, setback, without_capacity,
+};
+use crate::support::{SOON, events_with, evict_until_allowed, protected_web};
 
-async fn told_everywhere(ns: &Namespace, victim: &PodInfo, event: &str, words: &str) -> anyhow::Result<()> {
+async fn reported_everywhere(ns: &Namespace, victim: &PodInfo, event: &str, words: &str) -> anyhow::Result<()> {
     held_with(ns, victim, words).await?;
     let events = events_with(ns, "web", &[event]).await?;
     ensure!(events.iter().any(|told| told.starts_with(event) && told.contains(words)), "{events:#?}");
-    status_says(ns, words).await
+    policy_status_contains(ns, words).await
 }
 
 #[test]
-fn a_refused_restart_or_surge_is_told_with_the_refusals_words_and_made_when_it_is_allowed() {
+fn rejected_restart_or_surge_is_reported_and_retried() {
     for (name, mode, event) in [("frozen", "Restart", "RestartRefused"), ("frozen-scale", "Scale", "SurgeRefused")] {
         setback(name, async |ns: &Namespace| {
             ns.nodes(2).await?;
             let (web, victim) = protected_web(ns.web("web"), &format!("handover: {mode}")).await?;
             ns.freeze("web").await?;
-            told_everywhere(ns, &victim, event, FROZEN).await?;
+            reported_everywhere(ns, &victim, event, FROZEN).await?;
             ns.thaw().await?;
             ends_as(ns, &victim, "HandedOver").await?;
             at_rest(ns, &web, 1).await
@@ -30,36 +32,36 @@ fn a_refused_restart_or_surge_is_told_with_the_refusals_words_and_made_when_it_i
 }
 
 #[test]
-fn a_quota_is_named_and_leaves_no_stuck_rollout() {
+fn pod_quota_is_reported_and_leaves_no_stuck_rollout() {
     setback("quota", async |ns: &Namespace| {
         ns.nodes(2).await?;
         let (web, victim) = protected_web(ns.web("web"), "readinessDeadlineSeconds: 30").await?;
         ns.quota(1).await?;
-        told_everywhere(ns, &victim, "HandoverBlocked", "exceeded quota: pods").await?;
-        evict_until_it_passes(ns, &victim).await?;
+        reported_everywhere(ns, &victim, "HandoverBlocked", "exceeded quota: pods").await?;
+        evict_until_allowed(ns, &victim).await?;
         ensure!(ends_as(ns, &victim, "Expired").await?.contains("exceeded quota"));
         at_rest(ns, &web, 1).await
     });
 }
 
 #[test]
-fn a_pod_that_somebody_deletes_in_mid_hold_is_no_success() {
+fn pod_deleted_during_hold_ends_as_victim_gone() {
     setback("deleted", async |ns: &Namespace| {
-        let (_, victim) = without_room(ns.web("web"), "").await?;
+        let (_, victim) = without_capacity(ns.web("web"), "").await?;
         held_with(ns, &victim, "is unschedulable").await?;
         ns.kubectl(["delete", "pod", &victim.name, "--wait=false"]).ok().await?;
         ends_as(ns, &victim, "VictimGone").await?;
-        status_says(ns, "another client deleted the pod").await
+        policy_status_contains(ns, "another client deleted the pod").await
     });
 }
 
 #[test]
-fn an_annotation_that_protects_nothing_is_told_of() {
+fn ineffective_handover_annotation_is_reported() {
     setback("mistyped", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let web = ns.web("web").annotation("belay.dev/handover", "true").create().await?;
         let pod = web.available(SOON).await?.spec.template.spec;
-        rehearsal_says(ns, &web.only_pod().await?, "must be Restart, Scale or Off").await?;
+        dry_run_reports(ns, &web.only_pod().await?, "must be Restart, Scale or Off").await?;
         events_with(ns, "web", &["HandoverAnnotationIgnored"]).await?;
 
         let labels = json!({"app": "db"});
@@ -70,13 +72,13 @@ fn an_annotation_that_protects_nothing_is_told_of() {
             &json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": metadata, "spec": spec}).to_string(),
         )
         .await?;
-        rehearsal_says(ns, &ns.ready("db-0", SOON).await?, "handovers do not support StatefulSets").await?;
+        dry_run_reports(ns, &ns.ready("db-0", SOON).await?, "handovers do not support StatefulSets").await?;
         events_with(ns, "db", &["HandoverAnnotationIgnored"]).await.map(drop)
     });
 }
 
 #[test]
-fn a_quota_of_replica_sets_is_named_and_leaves_no_workload_without_its_pod() {
+fn replica_set_quota_is_reported_and_restart_is_rolled_back() {
     for (name, recreate) in [("sets-rolling", false), ("sets-recreate", true)] {
         setback(name, async |ns: &Namespace| {
             ns.nodes(2).await?;
@@ -86,7 +88,7 @@ fn a_quota_of_replica_sets_is_named_and_leaves_no_workload_without_its_pod() {
             ns.kubectl(["wait", "quota/sets", "--for=jsonpath={.status.used.*}=1", "--timeout=60s"]).ok().await?;
             held_with(ns, &victim, "belay: holding").await?;
             events_with(ns, "web", &["HandoverRolledBack"]).await?;
-            status_says(ns, "quota: sets").await?;
+            policy_status_contains(ns, "quota: sets").await?;
             at_rest(ns, &web, 1).await
         });
     }

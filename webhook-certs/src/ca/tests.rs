@@ -5,7 +5,7 @@ fn day_one() -> Timestamp {
 }
 
 #[test]
-fn an_authority_is_valid_from_an_hour_ago_for_a_year_and_due_after_two_thirds() {
+fn ca_is_backdated_lasts_a_year_and_renews_at_two_thirds() {
     let ca = Ca::generate("belay", day_one()).unwrap();
     let validity = ca.certificate().validity;
     assert_eq!(validity.not_before, "2026-03-01T09:00:00Z".parse().unwrap());
@@ -15,7 +15,7 @@ fn an_authority_is_valid_from_an_hour_ago_for_a_year_and_due_after_two_thirds() 
 }
 
 #[test]
-fn two_authorities_differ_in_name_and_in_key_id() {
+fn generated_cas_have_unique_names_and_key_ids() {
     let ids: Vec<(String, Vec<u8>)> = (0..2)
         .map(|_| {
             let ca = Ca::generate("belay", day_one()).unwrap();

@@ -14,7 +14,7 @@ fn request() -> LeafRequest {
 }
 
 #[test]
-fn a_leaf_is_valid_from_an_hour_ago_for_a_week_and_renewed_after_two_thirds() {
+fn leaf_is_backdated_lasts_a_week_and_renews_at_two_thirds() {
     let ca = Ca::generate("belay", day_one()).unwrap();
     let leaf = Leaf::sign(&ca, &request(), day_one()).unwrap();
     assert_eq!(leaf.validity().not_before, "2026-03-01T09:00:00Z".parse().unwrap());
@@ -23,7 +23,7 @@ fn a_leaf_is_valid_from_an_hour_ago_for_a_week_and_renewed_after_two_thirds() {
 }
 
 #[test]
-fn every_name_and_address_asked_for_is_accepted_and_no_other() {
+fn leaf_is_valid_only_for_requested_names_and_ips() {
     let ca = Ca::generate("belay", day_one()).unwrap();
     let leaf = Leaf::sign(&ca, &request(), day_one()).unwrap();
     let bundle = ca.certificate().to_pem();
@@ -36,7 +36,7 @@ fn every_name_and_address_asked_for_is_accepted_and_no_other() {
 }
 
 #[test]
-fn a_leaf_never_outlives_its_authority_and_an_expired_authority_signs_nothing() {
+fn leaf_never_outlives_ca_and_expired_ca_cannot_sign() {
     let ca = Ca::generate("belay", day_one()).unwrap();
     let end = ca.certificate().validity.not_after;
     let near = end.checked_sub(SignedDuration::from_hours(24)).unwrap();
@@ -50,14 +50,14 @@ fn a_leaf_never_outlives_its_authority_and_an_expired_authority_signs_nothing() 
 }
 
 #[test]
-fn jitter_only_brings_a_renewal_forward_by_less_than_a_tenth_and_is_the_same_every_time() {
+fn jitter_is_deterministic_and_advances_renewal_under_a_tenth() {
     let ca = Ca::generate("belay", day_one()).unwrap();
     let plain = Leaf::sign(&ca, &request(), day_one()).unwrap();
     let tenth = plain.validity().not_after.duration_since(plain.validity().not_before) / 10;
     let mut places = std::collections::BTreeSet::new();
     for pod in 0..50 {
-        let jitter = Jitter::of(&format!("belay-webhook-7d9f8b6c5-{pod:05x}"));
-        assert_eq!(jitter, Jitter::of(&format!("belay-webhook-7d9f8b6c5-{pod:05x}")));
+        let jitter = Jitter::from_name(&format!("belay-webhook-7d9f8b6c5-{pod:05x}"));
+        assert_eq!(jitter, Jitter::from_name(&format!("belay-webhook-7d9f8b6c5-{pod:05x}")));
         let leaf = Leaf::sign(&ca, &LeafRequest { jitter, ..request() }, day_one()).unwrap();
         let early = plain.renew_at().duration_since(leaf.renew_at());
         assert!(early >= SignedDuration::ZERO && early < tenth, "{early}");
@@ -67,7 +67,7 @@ fn jitter_only_brings_a_renewal_forward_by_less_than_a_tenth_and_is_the_same_eve
 }
 
 #[test]
-fn names_that_no_caller_could_use_are_refused_by_name() {
+fn invalid_dns_names_are_rejected() {
     let ca = Ca::generate("belay", day_one()).unwrap();
     let with = |dns_names: &[&str]| LeafRequest {
         dns_names: dns_names.iter().map(ToString::to_string).collect(),
@@ -83,7 +83,7 @@ fn names_that_no_caller_could_use_are_refused_by_name() {
 }
 
 #[test]
-fn a_long_name_is_served_without_a_common_name() {
+fn long_dns_name_omits_common_name() {
     let ca = Ca::generate("belay", day_one()).unwrap();
     let long = format!("{}.{}.svc", "w".repeat(60), "n".repeat(60));
     let request = LeafRequest { dns_names: vec![long.clone()], ips: vec![], jitter: Jitter::NONE };

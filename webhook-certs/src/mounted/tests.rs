@@ -9,8 +9,8 @@ use crate::plan::{ConfigKind, Entry, SETTLE};
 
 const NAME: &str = "w.ns.svc";
 
-fn replica() -> Mounted {
-    Mounted::new(vec![NAME.to_owned()])
+fn replica() -> MountedReplica {
+    MountedReplica::new(vec![NAME.to_owned()])
 }
 
 /// Builds one webhook entry for each list of trusted CAs.
@@ -27,7 +27,7 @@ fn after(seconds: i64) -> Timestamp {
 }
 
 #[test]
-fn a_first_pair_is_served_at_once_and_is_ready_when_the_bundles_accept_it() {
+fn first_pair_is_served_immediately_and_ready_once_trusted() {
     let (ca, other) = (authority(), authority());
     let mut replica = replica();
     let error = replica.ready(&[], day_one()).unwrap_err();
@@ -40,36 +40,38 @@ fn a_first_pair_is_served_at_once_and_is_ready_when_the_bundles_accept_it() {
 }
 
 #[test]
-fn a_new_pair_of_the_same_authority_takes_over_once_it_has_been_there_for_the_settle_time() {
+fn new_pair_from_same_ca_is_served_after_settle_time() {
     let ca = authority();
     let (old, new, live) = (files(&ca, NAME), files(&ca, NAME), live(&[&[&ca]]));
     let mut replica = replica();
     replica.tick(&old, &live, day_one()).unwrap();
     assert!(matches!(replica.tick(&old, &live, after(10)), Ok(Tick::Unchanged)));
-    assert!(matches!(replica.tick(&new, &live, after(20)), Ok(Tick::Held { until }) if until == after(20) + SETTLE));
-    assert!(matches!(replica.tick(&new, &live, after(139)), Ok(Tick::Held { .. })));
+    assert!(matches!(replica.tick(&new, &live, after(20)), Ok(Tick::Waiting { until }) if until == after(20) + SETTLE));
+    assert!(matches!(replica.tick(&new, &live, after(139)), Ok(Tick::Waiting { .. })));
     assert!(matches!(replica.tick(&new, &live, after(140)), Ok(Tick::Switched(_))));
 }
 
 #[test]
-fn a_pair_of_an_authority_that_is_not_trusted_yet_waits_and_what_goes_back_does_not_count() {
+fn untrusted_pair_waits_and_rollback_resets_the_wait() {
     let (ca, next) = (authority(), authority());
     let (old, new) = (files(&ca, NAME), files(&next, NAME));
     let (before, both) = (live(&[&[&ca], &[&ca]]), live(&[&[&ca, &next], &[&ca, &next]]));
     let mut replica = replica();
     replica.tick(&old, &before, day_one()).unwrap();
     for (now, live) in [(after(10), &before), (after(20), &both), (after(100), &live(&[&[&ca, &next], &[&ca]]))] {
-        assert!(matches!(replica.tick(&new, live, now), Ok(Tick::Held { .. })));
+        assert!(matches!(replica.tick(&new, live, now), Ok(Tick::Waiting { .. })));
     }
-    assert!(matches!(replica.tick(&new, &both, after(110)), Ok(Tick::Held { until }) if until == after(110) + SETTLE));
+    assert!(
+        matches!(replica.tick(&new, &both, after(110)), Ok(Tick::Waiting { until }) if until == after(110) + SETTLE)
+    );
     // Rolling back to the old files discards the candidate.
     assert!(matches!(replica.tick(&old, &both, after(120)), Ok(Tick::Unchanged)));
-    assert!(matches!(replica.tick(&new, &both, after(240)), Ok(Tick::Held { .. })), "the wait restarts");
+    assert!(matches!(replica.tick(&new, &both, after(240)), Ok(Tick::Waiting { .. })), "the wait restarts");
     assert!(matches!(replica.tick(&new, &both, after(360)), Ok(Tick::Switched(_))));
 }
 
 #[test]
-fn a_pair_takes_over_at_once_where_only_it_is_trusted_or_the_old_one_has_expired() {
+fn switch_is_immediate_if_old_pair_is_untrusted_or_expired() {
     let (ca, next) = (authority(), authority());
     let mut replica = replica();
     replica.tick(&files(&ca, NAME), &live(&[&[&ca]]), day_one()).unwrap();
@@ -82,21 +84,21 @@ fn a_pair_takes_over_at_once_where_only_it_is_trusted_or_the_old_one_has_expired
 }
 
 #[test]
-fn a_bad_pair_changes_nothing_and_a_good_one_after_it_is_taken() {
+fn invalid_pair_is_ignored_and_next_valid_pair_is_served() {
     let ca = authority();
     let live = live(&[&[&ca]]);
     let (old, new) = (files(&ca, NAME), files(&ca, NAME));
-    let mixed = Files { key: old.key.clone(), ..new.clone() };
+    let mixed = TlsFiles { key: old.key.clone(), ..new.clone() };
     let mut replica = replica();
     assert!(replica.tick(&mixed, &live, day_one()).is_err());
     assert_eq!(replica.ready(&live, day_one()), Err(NotReady::NoPair));
     replica.tick(&old, &live, day_one()).unwrap();
     let served = replica.served().unwrap().chain().to_vec();
-    for bad in [mixed, Files::default(), files(&ca, "x.ns.svc")] {
+    for bad in [mixed, TlsFiles::default(), files(&ca, "x.ns.svc")] {
         assert!(replica.tick(&bad, &live, after(10)).is_err());
         assert_eq!(replica.served().unwrap().chain(), served);
         replica.ready(&live, after(10)).unwrap();
     }
-    assert!(matches!(replica.tick(&new, &live, after(20)), Ok(Tick::Held { .. })));
+    assert!(matches!(replica.tick(&new, &live, after(20)), Ok(Tick::Waiting { .. })));
     assert!(matches!(replica.tick(&new, &live, after(140)), Ok(Tick::Switched(_))));
 }

@@ -18,17 +18,17 @@ pub(crate) fn authority() -> Ca {
 }
 
 /// Returns the files of a new leaf for `name`, valid for ten days from `day_one`.
-pub(crate) fn files(ca: &Ca, name: &str) -> Files {
+pub(crate) fn files(ca: &Ca, name: &str) -> TlsFiles {
     files_from(ca, name, day_one())
 }
 
 /// Returns the files of a new leaf for `name`, valid for ten days from `not_before`.
-pub(crate) fn files_from(ca: &Ca, name: &str, not_before: Timestamp) -> Files {
+pub(crate) fn files_from(ca: &Ca, name: &str, not_before: Timestamp) -> TlsFiles {
     let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
     set_validity(&mut params, Validity { not_before, not_after: not_before + 10 * DAY });
     let key = KeyPair::generate().unwrap();
     let certificate = params.signed_by(&key, ca.issuer()).unwrap();
-    Files {
+    TlsFiles {
         certificate: certificate.pem().into_bytes(),
         key: key.serialize_pem().into_bytes(),
         authorities: ca.certificate().to_pem().into_bytes(),
@@ -54,7 +54,7 @@ fn self_signed_by(
 }
 
 /// Returns a certificate that is neither a serving certificate nor a CA.
-pub(crate) fn certificate_of_a_client() -> Certificate {
+pub(crate) fn client_certificate() -> Certificate {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(rcgen::DnType::CommonName, "a client");
     params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth];
@@ -62,12 +62,12 @@ pub(crate) fn certificate_of_a_client() -> Certificate {
     Certificate::from_der(certificate.der().clone()).unwrap()
 }
 
-fn parse(files: &Files, now: Timestamp) -> Result<Pair, PairError> {
+fn parse(files: &TlsFiles, now: Timestamp) -> Result<Pair, PairError> {
     Pair::parse(files, &[NAME.to_owned()], now)
 }
 
 #[test]
-fn what_openssls_defaults_get_wrong_is_named_with_the_option_that_mends_it() {
+fn openssl_default_mistakes_suggest_the_missing_option() {
     use rcgen::KeyUsagePurpose::{DigitalSignature, KeyCertSign};
     for (usages, leaf_is, expected) in [
         (vec![], IsCa::NoCa, None),
@@ -80,7 +80,7 @@ fn what_openssls_defaults_get_wrong_is_named_with_the_option_that_mends_it() {
         (ca.is_ca, ca.key_usages) = (IsCa::Ca(BasicConstraints::Unconstrained), usages);
         let mut leaf = CertificateParams::new(vec![NAME.to_owned()]).unwrap();
         leaf.is_ca = leaf_is;
-        let files = Files {
+        let files = TlsFiles {
             authorities: ca.self_signed(&ca_key).unwrap().pem().into_bytes(),
             certificate: leaf.signed_by(&key, &rcgen::Issuer::new(ca, ca_key)).unwrap().pem().into_bytes(),
             key: key.serialize_pem().into_bytes(),
@@ -92,7 +92,7 @@ fn what_openssls_defaults_get_wrong_is_named_with_the_option_that_mends_it() {
 }
 
 #[test]
-fn a_good_pair_is_served_as_it_is() {
+fn valid_pair_is_accepted() {
     let files = files(&authority(), NAME);
     let pair = parse(&files, day_one() + DAY).unwrap();
     assert_eq!(pair.validity().not_after, day_one() + 10 * DAY);
@@ -100,25 +100,25 @@ fn a_good_pair_is_served_as_it_is() {
 }
 
 #[test]
-fn a_pair_that_signed_itself_is_its_own_authority() {
+fn self_signed_pair_is_its_own_ca() {
     for is_ca in [IsCa::NoCa, IsCa::Ca(BasicConstraints::Unconstrained)] {
         let key = KeyPair::generate().unwrap();
         let certificate = self_signed_by(&key, NAME, day_one(), |params| params.is_ca = is_ca);
         let pem = certificate.pem().into_bytes();
-        let files = Files { certificate: pem.clone(), key: key.serialize_pem().into_bytes(), authorities: pem };
+        let files = TlsFiles { certificate: pem.clone(), key: key.serialize_pem().into_bytes(), authorities: pem };
         parse(&files, day_one()).unwrap_or_else(|error| panic!("{is_ca:?}: {error}"));
     }
 }
 
 #[test]
-fn a_leaf_leads_to_its_authority_by_intermediates_that_follow_it() {
+fn leaf_chains_to_ca_through_intermediates() {
     let (root, intermediate) = (rcgen_authority("root", 100, None), KeyPair::generate().unwrap());
     let between = rcgen_authority("between", 100, Some((&root, intermediate)));
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(vec![NAME.to_owned()]).unwrap();
     set_validity(&mut params, Validity { not_before: day_one(), not_after: day_one() + 10 * DAY });
     let leaf = params.signed_by(&key, &between.1).unwrap().pem();
-    let files = |certificate: String| Files {
+    let files = |certificate: String| TlsFiles {
         certificate: certificate.into_bytes(),
         key: key.serialize_pem().into_bytes(),
         authorities: root.0.clone().into_bytes(),
@@ -146,14 +146,14 @@ fn rcgen_authority(name: &str, days: i32, by: Option<(&Authority, KeyPair)>) -> 
 }
 
 #[test]
-fn a_fault_of_the_chain_is_told_in_the_same_words_as_time_goes_by() {
+fn chain_error_message_is_stable_over_time() {
     let root = rcgen_authority("root", 100, None);
     let between = rcgen_authority("between", 5, Some((&root, KeyPair::generate().unwrap())));
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(vec![NAME.to_owned()]).unwrap();
     set_validity(&mut params, Validity { not_before: day_one(), not_after: day_one() + 10 * DAY });
     let leaf = params.signed_by(&key, &between.1).unwrap().pem();
-    let files = Files {
+    let files = TlsFiles {
         certificate: format!("{leaf}{}", between.0).into_bytes(),
         key: key.serialize_pem().into_bytes(),
         authorities: root.0.into_bytes(),
@@ -165,18 +165,18 @@ fn a_fault_of_the_chain_is_told_in_the_same_words_as_time_goes_by() {
 }
 
 #[test]
-fn every_fault_names_the_file_and_the_remedy() {
+fn every_error_includes_file_and_fix() {
     let (ours, other) = (authority(), authority());
     let good = files(&ours, NAME);
     let cut = |bytes: &[u8]| bytes[..bytes.len() / 2].to_vec();
-    let with = |change: &dyn Fn(&mut Files)| {
+    let with = |change: &dyn Fn(&mut TlsFiles)| {
         let mut files = good.clone();
         change(&mut files);
         files
     };
     let foreign = files(&other, NAME);
     let ca_pem = |ca: &Ca| ca.certificate().to_pem().into_bytes();
-    let table: Vec<(&str, Files, Timestamp, &str)> = vec![
+    let table: Vec<(&str, TlsFiles, Timestamp, &str)> = vec![
         ("no certificate", with(&|it| it.certificate.clear()), day_one(), "no CERTIFICATE block found"),
         (
             "half a certificate",
@@ -185,19 +185,19 @@ fn every_fault_names_the_file_and_the_remedy() {
             "tls.crt does not contain valid PEM",
         ),
         ("no key", with(&|it| it.key.clear()), day_one(), "tls.key does not contain a valid PEM private key"),
-        ("half a key", with(&|it| it.key = cut(&it.key)), day_one(), "tls.key does not contain a valid PEM private key"),
+        (
+            "half a key",
+            with(&|it| it.key = cut(&it.key)),
+            day_one(),
+            "tls.key does not contain a valid PEM private key",
+        ),
         (
             "a key that is a certificate",
             with(&|it| it.key = it.certificate.clone()),
             day_one(),
             "tls.key does not contain",
         ),
-        (
-            "another's key",
-            with(&|it| it.key = foreign.key.clone()),
-            day_one(),
-            "tls.key does not match certificate",
-        ),
+        ("another's key", with(&|it| it.key = foreign.key.clone()), day_one(), "tls.key does not match certificate"),
         ("another name", files(&ours, "x.ns.svc"), day_one(), "not valid for w.ns.svc; reissue it with that DNS name"),
         (
             "an hour early",
@@ -227,5 +227,5 @@ fn every_fault_names_the_file_and_the_remedy() {
     // The API server can call any of the names, so all are required.
     let names = [NAME.to_owned(), "w.other.svc".to_owned()];
     let error = Pair::parse(&good, &names, day_one()).unwrap_err();
-    assert!(matches!(&error, PairError::NotForName { name, .. } if name == "w.other.svc"), "{error}");
+    assert!(matches!(&error, PairError::MissingDnsName { name, .. } if name == "w.other.svc"), "{error}");
 }

@@ -44,13 +44,13 @@ fn created(now: Timestamp) -> CaSecret {
 }
 
 /// Asserts that the planner returns `expected` when all bundles are in sync, and applies that step.
-fn then(secret: &CaSecret, expected: &Step, now: Timestamp) -> CaSecret {
+fn expect_and_apply(secret: &CaSecret, expected: &Step, now: Timestamp) -> CaSecret {
     assert_eq!(&plan(Some(secret), &live(secret), now), expected);
     expected.apply(Some(secret), "belay", now).unwrap().unwrap()
 }
 
 #[test]
-fn a_cluster_without_a_secret_gets_one_and_then_its_configurations_are_filled() {
+fn missing_secret_is_created_then_bundles_are_patched() {
     let blank = live_with(|_| vec![]);
     let step = plan(None, &blank, day_one());
     assert_eq!(step, Step::Create { keep: vec![] });
@@ -66,13 +66,13 @@ fn a_cluster_without_a_secret_gets_one_and_then_its_configurations_are_filled() 
 }
 
 #[test]
-fn a_rotation_publishes_waits_until_all_have_seen_it_activates_and_retires_a_leaf_life_later() {
+fn rotation_publishes_settles_activates_and_retires() {
     let secret = created(day_one());
     let first = secret.active().clone();
     let due = first.certificate().validity.renew_at();
-    assert!(due < later(day_one(), CA_LIFETIME));
+    assert!(due < saturating_add(day_one(), CA_LIFETIME));
 
-    let published = then(&secret, &Step::Publish, due);
+    let published = expect_and_apply(&secret, &Step::Publish, due);
     assert_eq!(published.active(), &first, "the next one does not sign yet");
     assert_eq!(published.bundle.len(), 2);
     let next = published.next().unwrap().clone();
@@ -83,21 +83,21 @@ fn a_rotation_publishes_waits_until_all_have_seen_it_activates_and_retires_a_lea
     let ca_bundle = published.bundle_pem();
     assert_eq!(plan(Some(&published), &lagging, due), Step::PatchBundles { ca_bundle, targets });
 
-    let seen = later(due, minutes(5));
-    let observed = then(&published, &Step::Record(BundleStatus::AllHold), seen);
-    let settled = later(seen, SETTLE);
+    let seen = saturating_add(due, minutes(5));
+    let observed = expect_and_apply(&published, &Step::Record(BundleStatus::InSync), seen);
+    let settled = saturating_add(seen, SETTLE);
     let wait = Step::Wait { until: settled, reason: WaitReason::Settled };
     let just_before = settled.checked_sub(SignedDuration::from_secs(1)).unwrap();
     assert_eq!(plan(Some(&observed), &live(&observed), just_before), wait);
 
-    let activated = then(&observed, &Step::Activate, settled);
+    let activated = expect_and_apply(&observed, &Step::Activate, settled);
     assert_eq!(activated.active(), &next);
     assert_eq!(activated.bundle, observed.bundle, "the old one stays trusted, no patch is needed");
 
-    let retire = later(settled, LEAF_LIFETIME);
+    let retire = saturating_add(settled, LEAF_LIFETIME);
     let wait = Step::Wait { until: retire, reason: WaitReason::Retirement };
-    assert_eq!(plan(Some(&activated), &live(&activated), later(settled, days(6))), wait);
-    let retired = then(&activated, &Step::Retire, retire);
+    assert_eq!(plan(Some(&activated), &live(&activated), saturating_add(settled, days(6))), wait);
+    let retired = expect_and_apply(&activated, &Step::Retire, retire);
     assert_eq!(retired.bundle, vec![next.certificate().clone()]);
     let ca_bundle = retired.bundle_pem();
     let step = plan(Some(&retired), &live(&activated), retire);
@@ -107,7 +107,7 @@ fn a_rotation_publishes_waits_until_all_have_seen_it_activates_and_retires_a_lea
 }
 
 #[test]
-fn an_outside_edit_is_repaired_whatever_it_was() {
+fn any_external_bundle_edit_is_reverted() {
     let secret = created(day_one());
     let other = created(day_one());
     let mut spaced = secret.bundle_pem();
@@ -126,7 +126,7 @@ fn an_outside_edit_is_repaired_whatever_it_was() {
 }
 
 #[test]
-fn what_everybody_trusts_instead_is_trusted_on_for_a_leaf_life_and_then_dropped() {
+fn foreign_ca_is_adopted_for_one_leaf_lifetime() {
     let (secret, other) = (created(day_one()), created(day_one()));
     let elsewhere = live_with(|place| if place == 1 { vec![] } else { other.bundle_pem() });
     let keep = other.bundle.clone();
@@ -138,17 +138,17 @@ fn what_everybody_trusts_instead_is_trusted_on_for_a_leaf_life_and_then_dropped(
     let both = [secret.bundle_pem(), other.bundle_pem()].concat();
     let patch = plan(Some(&adopted), &elsewhere, day_one());
     assert!(matches!(&patch, Step::PatchBundles { ca_bundle, .. } if *ca_bundle == both), "{patch:?}");
-    let observed = then(&adopted, &Step::Record(BundleStatus::AllHold), day_one());
-    let retired = then(&observed, &Step::Retire, later(day_one(), LEAF_LIFETIME));
+    let observed = expect_and_apply(&adopted, &Step::Record(BundleStatus::InSync), day_one());
+    let retired = expect_and_apply(&observed, &Step::Retire, saturating_add(day_one(), LEAF_LIFETIME));
     assert_eq!(retired.bundle, secret.bundle);
 }
 
 #[test]
-fn nothing_is_adopted_that_nobody_can_be_served_by() {
+fn unusable_or_excess_cas_are_not_adopted() {
     let secret = created(day_one());
     let expired = created(day_one().checked_sub(days(400)).unwrap());
     let mut full = secret.clone();
-    full.bundle.extend((0..MAX_KEPT).map(|_| created(day_one()).active().certificate().clone()));
+    full.bundle.extend((0..MAX_ADOPTED_CAS).map(|_| created(day_one()).active().certificate().clone()));
     let other = created(day_one()).bundle_pem();
     for (what, secret, bundle) in [
         ("emptied", &secret, vec![]),
@@ -162,29 +162,30 @@ fn nothing_is_adopted_that_nobody_can_be_served_by() {
 }
 
 #[test]
-fn an_outside_edit_while_the_next_authority_settles_starts_the_wait_over() {
+fn external_edit_restarts_settle_time() {
     let secret = created(day_one());
     let due = secret.active().certificate().validity.renew_at();
-    let observed = then(&then(&secret, &Step::Publish, due), &Step::Record(BundleStatus::AllHold), due);
+    let observed =
+        expect_and_apply(&expect_and_apply(&secret, &Step::Publish, due), &Step::Record(BundleStatus::InSync), due);
     let edited = live_with(|place| if place == 0 { vec![] } else { observed.bundle_pem() });
 
-    let soon = later(due, minutes(1));
+    let soon = saturating_add(due, minutes(1));
     let step = plan(Some(&observed), &edited, soon);
-    assert_eq!(step, Step::Record(BundleStatus::NotAllHold));
+    assert_eq!(step, Step::Record(BundleStatus::OutOfSync));
     let recorded = step.apply(Some(&observed), "belay", soon).unwrap().unwrap();
     assert!(matches!(plan(Some(&recorded), &edited, soon), Step::PatchBundles { .. }));
 
     // The bundles are repaired. If the first timestamp had been kept, the next CA would be activated here.
-    let later_on = later(due, SETTLE);
-    let again = then(&recorded, &Step::Record(BundleStatus::AllHold), later_on);
-    let wait = Step::Wait { until: later(later_on, SETTLE), reason: WaitReason::Settled };
+    let later_on = saturating_add(due, SETTLE);
+    let again = expect_and_apply(&recorded, &Step::Record(BundleStatus::InSync), later_on);
+    let wait = Step::Wait { until: saturating_add(later_on, SETTLE), reason: WaitReason::Settled };
     assert_eq!(plan(Some(&again), &live(&again), later_on), wait);
 }
 
 #[test]
-fn a_deleted_secret_is_made_anew_and_goes_on_trusting_what_was_trusted() {
+fn deleted_secret_is_recreated_and_keeps_trusted_cas() {
     let lost = created(day_one());
-    let now = later(day_one(), days(3));
+    let now = saturating_add(day_one(), days(3));
     let expired = created(day_one().checked_sub(days(400)).unwrap());
     let live = live_with(|place| match place {
         0 => lost.bundle_pem(),
@@ -200,79 +201,80 @@ fn a_deleted_secret_is_made_anew_and_goes_on_trusting_what_was_trusted() {
     assert!(secret.retiring().eq(&keep));
 
     // Replicas cannot switch until the bundles contain the new CA, so the wait starts only then.
-    let step = plan(Some(&secret), &live, later(now, days(30)));
+    let step = plan(Some(&secret), &live, saturating_add(now, days(30)));
     assert!(matches!(step, Step::PatchBundles { .. }), "{step:?}");
-    let patched = later(now, days(30));
-    let observed = then(&secret, &Step::Record(BundleStatus::AllHold), patched);
-    let wait = Step::Wait { until: later(patched, LEAF_LIFETIME), reason: WaitReason::Retirement };
+    let patched = saturating_add(now, days(30));
+    let observed = expect_and_apply(&secret, &Step::Record(BundleStatus::InSync), patched);
+    let wait = Step::Wait { until: saturating_add(patched, LEAF_LIFETIME), reason: WaitReason::Retirement };
     assert_eq!(plan(Some(&observed), &self::live(&observed), patched), wait);
-    let retired = then(&observed, &Step::Retire, later(patched, LEAF_LIFETIME));
+    let retired = expect_and_apply(&observed, &Step::Retire, saturating_add(patched, LEAF_LIFETIME));
     assert_eq!(retired.bundle, vec![secret.active().certificate().clone()]);
 }
 
 #[test]
-fn a_bundle_that_lacked_the_new_authority_puts_the_retirement_of_the_old_one_off() {
+fn bundle_without_new_ca_delays_retirement() {
     let secret = created(day_one());
     let due = secret.active().certificate().validity.renew_at();
-    let observed = then(&then(&secret, &Step::Publish, due), &Step::Record(BundleStatus::AllHold), due);
-    let settled = later(due, SETTLE);
-    let activated = then(&observed, &Step::Activate, settled);
+    let observed =
+        expect_and_apply(&expect_and_apply(&secret, &Step::Publish, due), &Step::Record(BundleStatus::InSync), due);
+    let settled = saturating_add(due, SETTLE);
+    let activated = expect_and_apply(&observed, &Step::Activate, settled);
     // One entry is reverted to the old bundle for ten days, so replicas keep using the old CA.
     let edited = live_with(|place| if place == 0 { secret.bundle_pem() } else { activated.bundle_pem() });
-    let late = later(settled, days(10));
+    let late = saturating_add(settled, days(10));
     let step = plan(Some(&activated), &edited, late);
-    assert_eq!(step, Step::Record(BundleStatus::NotAllHold));
+    assert_eq!(step, Step::Record(BundleStatus::OutOfSync));
     let recorded = step.apply(Some(&activated), "belay", late).unwrap().unwrap();
     assert!(matches!(plan(Some(&recorded), &edited, late), Step::PatchBundles { .. }));
-    let again = then(&recorded, &Step::Record(BundleStatus::AllHold), late);
-    then(&again, &Step::Retire, later(late, LEAF_LIFETIME));
+    let again = expect_and_apply(&recorded, &Step::Record(BundleStatus::InSync), late);
+    expect_and_apply(&again, &Step::Retire, saturating_add(late, LEAF_LIFETIME));
 }
 
 #[test]
-fn a_foreign_bundle_full_of_authorities_does_not_fill_the_secret() {
-    let crowd: Vec<u8> = (0..MAX_KEPT + 3).flat_map(|_| created(day_one()).bundle_pem()).collect();
+fn large_foreign_bundle_does_not_fill_secret() {
+    let crowd: Vec<u8> = (0..MAX_ADOPTED_CAS + 3).flat_map(|_| created(day_one()).bundle_pem()).collect();
     let Step::Create { keep } = plan(None, &live_with(|_| crowd.clone()), day_one()) else {
         panic!("not a Create");
     };
-    assert_eq!(keep.len(), MAX_KEPT);
+    assert_eq!(keep.len(), MAX_ADOPTED_CAS);
 }
 
 #[test]
-fn a_foreign_bundle_full_of_authorities_does_not_hide_ours() {
+fn large_foreign_bundle_does_not_hide_active_ca() {
     let secret = created(day_one());
-    let crowd: Vec<u8> = (0..MAX_KEPT + 3).flat_map(|_| created(day_one()).bundle_pem()).collect();
+    let crowd: Vec<u8> = (0..MAX_ADOPTED_CAS + 3).flat_map(|_| created(day_one()).bundle_pem()).collect();
     let both = [crowd, secret.bundle_pem()].concat();
     let step = plan(Some(&secret), &live_with(|_| both.clone()), day_one());
     assert!(matches!(&step, Step::PatchBundles { ca_bundle, .. } if *ca_bundle == secret.bundle_pem()), "{step:?}");
 }
 
 #[test]
-fn an_authority_that_nobody_accepts_any_more_is_replaced_without_waiting() {
+fn invalid_ca_is_replaced_without_settle_time() {
     let secret = created(day_one());
     let validity = secret.active().certificate().validity;
     for (what, now) in [
-        ("expired while no controller ran", later(validity.not_after, days(30))),
+        ("expired while no controller ran", saturating_add(validity.not_after, days(30))),
         ("made by a clock that was ahead", validity.not_before.checked_sub(days(30)).unwrap()),
     ] {
-        let published = then(&secret, &Step::Publish, now);
+        let published = expect_and_apply(&secret, &Step::Publish, now);
         // The new CA is activated as soon as it is trusted, but not before.
         let step = plan(Some(&published), &live(&secret), now);
         assert!(matches!(step, Step::PatchBundles { .. }), "{what}: {step:?}");
-        then(&published, &Step::Activate, now);
+        expect_and_apply(&published, &Step::Activate, now);
     }
 }
 
 #[test]
-fn a_next_authority_that_waited_for_too_long_is_replaced() {
+fn stale_next_ca_is_replaced() {
     let secret = created(day_one());
     let due = secret.active().certificate().validity.renew_at();
-    let published = then(&secret, &Step::Publish, due);
+    let published = expect_and_apply(&secret, &Step::Publish, due);
     let unused = published.next().unwrap().clone();
     for now in [
         unused.certificate().validity.renew_at(),
         unused.certificate().validity.not_before.checked_sub(minutes(1)).unwrap(),
     ] {
-        let again = then(&published, &Step::Publish, now);
+        let again = expect_and_apply(&published, &Step::Publish, now);
         assert_ne!(again.next(), Some(&unused));
         assert!(!again.bundle.contains(unused.certificate()), "it never signed anything");
         assert!(again.bundle.contains(secret.active().certificate()));
@@ -280,31 +282,32 @@ fn a_next_authority_that_waited_for_too_long_is_replaced() {
 }
 
 #[test]
-fn times_that_are_lost_or_lie_ahead_are_taken_to_be_now() {
+fn missing_or_future_timestamp_is_reset_to_now() {
     let secret = created(day_one());
     let due = secret.active().certificate().validity.renew_at();
-    let observed = then(&then(&secret, &Step::Publish, due), &Step::Record(BundleStatus::AllHold), due);
+    let observed =
+        expect_and_apply(&expect_and_apply(&secret, &Step::Publish, due), &Step::Record(BundleStatus::InSync), due);
 
     let clock_set_back = due.checked_sub(minutes(10)).unwrap();
-    let observed = then(&observed, &Step::Record(BundleStatus::AllHold), clock_set_back);
-    let activated = then(&observed, &Step::Activate, due);
-    then(&activated, &Step::Record(BundleStatus::AllHold), clock_set_back);
+    let observed = expect_and_apply(&observed, &Step::Record(BundleStatus::InSync), clock_set_back);
+    let activated = expect_and_apply(&observed, &Step::Activate, due);
+    expect_and_apply(&activated, &Step::Record(BundleStatus::InSync), clock_set_back);
 
     let mut data = activated.to_data();
     data.remove("observed-at");
     let lost = CaSecret::parse(&data).unwrap();
-    let found = then(&lost, &Step::Record(BundleStatus::AllHold), due);
+    let found = expect_and_apply(&lost, &Step::Record(BundleStatus::InSync), due);
     assert_eq!(found, activated);
 }
 
 #[test]
-fn a_step_planned_for_another_secret_is_refused() {
+fn outdated_step_is_rejected() {
     let secret = created(day_one());
     for (step, secret) in [
         (Step::Create { keep: vec![] }, Some(&secret)),
         (Step::Publish, None),
         (Step::Retire, None),
-        (Step::Record(BundleStatus::AllHold), None),
+        (Step::Record(BundleStatus::InSync), None),
         (Step::Activate, Some(&secret)),
     ] {
         let error = step.apply(secret, "belay", day_one()).unwrap_err();
@@ -315,9 +318,9 @@ fn a_step_planned_for_another_secret_is_refused() {
 }
 
 #[test]
-fn no_configuration_at_all_holds_nothing_up() {
+fn rotation_proceeds_without_webhook_configurations() {
     let secret = created(day_one());
     let due = secret.active().certificate().validity.renew_at();
-    let published = then(&secret, &Step::Publish, due);
-    assert_eq!(plan(Some(&published), &[], due), Step::Record(BundleStatus::AllHold));
+    let published = expect_and_apply(&secret, &Step::Publish, due);
+    assert_eq!(plan(Some(&published), &[], due), Step::Record(BundleStatus::InSync));
 }

@@ -3,7 +3,7 @@
 use jiff::SignedDuration;
 
 use super::*;
-use crate::cert::later;
+use crate::cert::saturating_add;
 use crate::leaf::Jitter;
 use crate::plan::{ConfigKind, Entry, SETTLE, Step};
 
@@ -12,7 +12,7 @@ fn day_one() -> Timestamp {
 }
 
 fn after(seconds: i64) -> Timestamp {
-    later(day_one(), SignedDuration::from_secs(seconds))
+    saturating_add(day_one(), SignedDuration::from_secs(seconds))
 }
 
 const DAY: i64 = 24 * 3600;
@@ -55,7 +55,7 @@ fn serving() -> (Replica, CaSecret, CaSecret) {
 }
 
 #[test]
-fn a_first_leaf_is_served_at_once_and_readiness_waits_for_the_bundles() {
+fn first_leaf_is_served_immediately_and_ready_once_trusted() {
     let secret = first_secret();
     let mut replica = replica();
     let blank = live(&[secret.bundle_pem(), vec![]]);
@@ -72,7 +72,7 @@ fn a_first_leaf_is_served_at_once_and_readiness_waits_for_the_bundles() {
 }
 
 #[test]
-fn a_leaf_is_kept_until_two_thirds_of_its_life_and_then_renewed_at_once() {
+fn leaf_is_renewed_at_two_thirds_of_its_lifetime() {
     let (mut replica, first, _) = serving();
     let live = live(&[first.bundle_pem()]);
     let renew_at = replica.served().unwrap().renew_at();
@@ -83,22 +83,22 @@ fn a_leaf_is_kept_until_two_thirds_of_its_life_and_then_renewed_at_once() {
 }
 
 #[test]
-fn a_new_signer_takes_over_when_all_bundles_have_held_it_for_the_settle_time() {
+fn new_ca_is_used_after_all_bundles_settle() {
     let (mut replica, first, second) = serving();
     let (old, both) = (first.bundle_pem(), second.bundle_pem());
     let tick = replica.tick(Some(&second), &live(&[both.clone(), old]), after(0));
-    assert!(matches!(tick, Ok(Tick::Held { .. })), "{tick:?}");
+    assert!(matches!(tick, Ok(Tick::Waiting { .. })), "{tick:?}");
 
     let all = live(&[both.clone(), both]);
     let tick = replica.tick(Some(&second), &all, after(10));
-    assert!(matches!(tick, Ok(Tick::Held { until }) if until == later(after(10), SETTLE)), "{tick:?}");
+    assert!(matches!(tick, Ok(Tick::Waiting { until }) if until == saturating_add(after(10), SETTLE)), "{tick:?}");
     assert!(!switched(&replica.tick(Some(&second), &all, after(129))));
     assert!(switched(&replica.tick(Some(&second), &all, after(130))));
     assert_eq!(replica.served().unwrap().signer(), second.active().certificate());
 }
 
 #[test]
-fn a_bundle_that_loses_the_new_signer_starts_the_wait_over() {
+fn bundle_losing_new_ca_restarts_settle_time() {
     let (mut replica, first, second) = serving();
     let (old, both) = (live(&[first.bundle_pem()]), live(&[second.bundle_pem()]));
     assert!(!switched(&replica.tick(Some(&second), &both, after(0))));
@@ -109,7 +109,7 @@ fn a_bundle_that_loses_the_new_signer_starts_the_wait_over() {
 }
 
 #[test]
-fn there_is_no_wait_where_the_served_leaf_is_refused_already() {
+fn switch_is_immediate_if_served_leaf_is_rejected() {
     let new_only = {
         let (mut replica, _, second) = serving();
         let bundle = live(&[second.active().certificate().to_pem().into_bytes()]);
@@ -123,7 +123,7 @@ fn there_is_no_wait_where_the_served_leaf_is_refused_already() {
 }
 
 #[test]
-fn while_a_new_signer_is_not_trusted_the_old_one_renews() {
+fn old_ca_renews_leaf_while_new_ca_is_untrusted() {
     let (mut replica, first, second) = serving();
     let old = live(&[first.bundle_pem()]);
     for day in 0..30 {
@@ -134,7 +134,7 @@ fn while_a_new_signer_is_not_trusted_the_old_one_renews() {
 }
 
 #[test]
-fn without_a_secret_the_last_one_seen_goes_on_signing() {
+fn last_known_ca_keeps_signing_without_secret() {
     let (mut replica, first, _) = serving();
     let bundle = live(&[first.bundle_pem()]);
     for day in 0..30 {
@@ -145,7 +145,7 @@ fn without_a_secret_the_last_one_seen_goes_on_signing() {
 }
 
 #[test]
-fn an_expired_signer_is_an_error_and_what_was_served_stays() {
+fn expired_ca_is_an_error_and_leaf_is_still_served() {
     let (mut replica, first, _) = serving();
     let error = replica.tick(Some(&first), &[], after(400 * DAY)).unwrap_err();
     assert!(matches!(error, LeafError::SignerNotValid { .. }), "{error}");
@@ -153,7 +153,7 @@ fn an_expired_signer_is_an_error_and_what_was_served_stays() {
 }
 
 #[test]
-fn a_clock_that_was_ahead_is_forgotten() {
+fn replica_recovers_when_clock_is_set_back() {
     let (mut replica, _, second) = serving();
     // A leaf dated tomorrow is replaced, and a wait that started tomorrow restarts now.
     let both = live(&[second.bundle_pem()]);

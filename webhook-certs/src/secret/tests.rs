@@ -1,6 +1,6 @@
 use super::*;
 use crate::leaf::{Jitter, Leaf, LeafRequest};
-use crate::pair::tests::{certificate_of_a_client, self_signed};
+use crate::pair::tests::{client_certificate, self_signed};
 
 fn day_one() -> Timestamp {
     "2026-03-01T10:00:00Z".parse().unwrap()
@@ -12,7 +12,7 @@ fn ca() -> Ca {
 
 /// Returns a Secret in the middle of a rotation, with a retiring CA and an unknown key.
 fn full() -> CaSecret {
-    let mut secret = CaSecret::first(ca(), vec![ca().certificate().clone()]);
+    let mut secret = CaSecret::new(ca(), vec![ca().certificate().clone()]);
     let next = ca();
     secret.bundle.push(next.certificate().clone());
     secret.next = Some(next);
@@ -22,22 +22,22 @@ fn full() -> CaSecret {
 }
 
 #[test]
-fn what_is_written_is_read_back_the_same_and_foreign_keys_stay() {
+fn secret_round_trips_and_preserves_unknown_keys() {
     let data = full().to_data();
     let read = CaSecret::parse(&data).unwrap();
-    assert_eq!(read, full_like(&read));
+    assert_eq!(read, round_trip(&read));
     assert_eq!(read.to_data(), data);
     assert_eq!(data["note"], b"ours");
     assert_eq!(read.retiring().count(), 1);
 }
 
 /// Serializes and parses `secret`.
-fn full_like(secret: &CaSecret) -> CaSecret {
+fn round_trip(secret: &CaSecret) -> CaSecret {
     CaSecret::parse(&secret.to_data()).unwrap()
 }
 
 #[test]
-fn a_signer_that_was_read_back_still_signs() {
+fn parsed_ca_can_sign() {
     let read = CaSecret::parse(&full().to_data()).unwrap();
     let request = LeafRequest { dns_names: vec!["w.ns.svc".into()], ips: vec![], jitter: Jitter::NONE };
     let leaf = Leaf::sign(read.active(), &request, day_one()).unwrap();
@@ -45,15 +45,15 @@ fn a_signer_that_was_read_back_still_signs() {
 }
 
 #[test]
-fn a_servers_certificate_that_was_trusted_itself_retires_as_an_authority_does() {
+fn directly_trusted_serving_certificate_retires_like_a_ca() {
     let itself = Certificate::from_der(self_signed("w.ns.svc", day_one()).der().clone()).unwrap();
-    let secret = CaSecret::first(ca(), vec![itself.clone()]);
+    let secret = CaSecret::new(ca(), vec![itself.clone()]);
     let read = CaSecret::parse(&secret.to_data()).unwrap();
     assert!(read.retiring().eq([&itself]));
 }
 
 #[test]
-fn an_authority_of_another_make_is_taken_as_it_is() {
+fn bundle_with_crlf_and_comments_is_accepted() {
     // A user or another tool can change line endings and add comments.
     let secret = full();
     let mut data = secret.to_data();
@@ -63,7 +63,7 @@ fn an_authority_of_another_make_is_taken_as_it_is() {
 }
 
 #[test]
-fn a_damaged_secret_names_the_key_the_fault_and_the_remedy() {
+fn invalid_secret_error_includes_key_problem_and_fix() {
     type Damage = Box<dyn Fn(&mut SecretData)>;
     let set = |key: &'static str, value: Vec<u8>| -> Damage {
         Box::new(move |data| {
@@ -98,7 +98,7 @@ fn a_damaged_secret_names_the_key_the_fault_and_the_remedy() {
         ("bundle is cut off", cut("ca.crt"), "the key ca.crt does not contain valid PEM certificates"),
         (
             "bundle holds a client",
-            set("ca.crt", certificate_of_a_client().to_pem().into_bytes()),
+            set("ca.crt", client_certificate().to_pem().into_bytes()),
             "the certificate \"CN=a client\" in ca.crt is not a CA certificate",
         ),
         (
@@ -144,7 +144,7 @@ fn a_damaged_secret_names_the_key_the_fault_and_the_remedy() {
 }
 
 #[test]
-fn a_secret_without_any_signer_says_which_key_is_missing() {
+fn secret_without_ca_reports_missing_key() {
     let mut data = full().to_data();
     for key in ["tls.crt", "tls.key", "next.crt", "next.key"] {
         data.remove(key);

@@ -30,7 +30,7 @@ fn ordinary() -> impl Strategy<Value = Op> {
         1 => (1..4_i64).prop_map(Op::LeaderlessDays),
         6 => (0..4_usize).prop_map(Op::LeaderStep),
         2 => Just(Op::LeaderPauses),
-        2 => Just(Op::PausedLeaderGoesOn),
+        2 => Just(Op::PausedLeaderResumes),
         1 => Just(Op::LeaderChanges),
         2 => (0..2_usize, 0..60_i64).prop_map(|(replica, lag)| Op::ReplicaLag(replica, lag)),
         2 => (0..2_usize, 0..world::MAX_API_LAG).prop_map(|(server, lag)| Op::ApiServerLag(server, lag)),
@@ -63,7 +63,7 @@ fn run(mut world: World, ops: &[Op]) {
     for op in ops {
         world.apply(op);
     }
-    world.comes_to_rest();
+    world.assert_converges();
 }
 
 proptest! {
@@ -81,11 +81,11 @@ proptest! {
 }
 
 #[test]
-fn five_undisturbed_years_are_seven_rotations_without_a_gap() {
+fn five_years_give_seven_rotations_without_downtime() {
     let mut world = World::started(true);
     let writes_before = world.writes;
     world.apply(&Op::RunDays(5 * 365));
-    world.comes_to_rest();
+    world.assert_converges();
     // A rotation is due every 243 days.
     assert_eq!(world.rotations, 5 * 365 / 243);
     // Publish, record, activate, retire; each of two bundle changes patches every entry.
@@ -97,7 +97,7 @@ fn five_undisturbed_years_are_seven_rotations_without_a_gap() {
 }
 
 #[test]
-fn a_cluster_at_rest_is_written_to_by_nobody() {
+fn steady_state_causes_no_writes() {
     let mut world = World::started(true);
     let writes_before = world.writes;
     world.apply(&Op::RunDays(200));
@@ -105,9 +105,9 @@ fn a_cluster_at_rest_is_written_to_by_nobody() {
 }
 
 #[test]
-fn an_authority_that_expired_while_everything_was_down_is_replaced_at_once() {
+fn ca_that_expired_during_outage_is_replaced_immediately() {
     let mut world = World::started(true);
-    world.is_down_for(SignedDuration::from_hours(500 * 24));
-    world.comes_to_rest();
+    world.simulate_outage(SignedDuration::from_hours(500 * 24));
+    world.assert_converges();
     assert_eq!(world.rotations, 1);
 }

@@ -37,7 +37,7 @@ pub(crate) enum Op {
     /// The leader reads and plans, then pauses.
     LeaderPauses,
     /// The paused leader executes its stale plan.
-    PausedLeaderGoesOn,
+    PausedLeaderResumes,
     /// A process with a different clock becomes the leader.
     LeaderChanges,
     /// Sets a replica's lag in seconds.
@@ -82,7 +82,7 @@ impl<T> History<T> {
 struct Bundle {
     pem: Vec<u8>,
     /// Whether the invariant ignores this version, because it is unset or a manual edit broke it.
-    excused: bool,
+    exempt: bool,
 }
 
 /// A lagging reader that never returns to an older version.
@@ -138,7 +138,7 @@ fn entry(place: usize) -> Entry {
 }
 
 fn replica(place: usize) -> Replica {
-    let jitter = Jitter::of(&format!("belay-webhook-{place}"));
+    let jitter = Jitter::from_name(&format!("belay-webhook-{place}"));
     Replica::new(LeafRequest { dns_names: vec![NAME.into()], ips: vec![], jitter })
 }
 
@@ -147,7 +147,7 @@ impl World {
     /// the same view that restarts whenever that view changes.
     pub(crate) fn started(newborns: bool) -> Self {
         let now: Timestamp = "2026-03-01T10:00:00Z".parse().unwrap();
-        let blank = || History(vec![(now, Bundle { pem: vec![], excused: true })]);
+        let blank = || History(vec![(now, Bundle { pem: vec![], exempt: true })]);
         let view = Observer { lag: secs(0), secret: 0, bundles: [0; ENTRIES] };
         let mut world = Self {
             now,
@@ -172,7 +172,7 @@ impl World {
             rotations: 0,
             leaves: 0,
         };
-        world.comes_to_rest();
+        world.assert_converges();
         world
     }
 
@@ -192,12 +192,12 @@ impl World {
             }
             Op::LeaderStep(dies_after) => {
                 let planned = self.plan();
-                self.carry_out(&planned, *dies_after);
+                self.execute(&planned, *dies_after);
             }
             Op::LeaderPauses => self.paused = Some(self.plan()),
-            Op::PausedLeaderGoesOn => {
+            Op::PausedLeaderResumes => {
                 if let Some(planned) = self.paused.take() {
-                    self.carry_out(&planned, ENTRIES);
+                    self.execute(&planned, ENTRIES);
                 }
             }
             Op::LeaderChanges => self.leader_skew = 1 - self.leader_skew,
@@ -221,17 +221,17 @@ impl World {
                 let signer = self.secret.latest().as_ref().map(|secret| secret.active().certificate().to_pem());
                 let trusted = signer.is_some_and(|signer| String::from_utf8_lossy(&pem).contains(&signer));
                 let unseen = self.paused.as_ref().is_some_and(|paused| paused.step == Step::Activate);
-                history.write(self.now, Bundle { pem, excused: !trusted || unseen });
+                history.write(self.now, Bundle { pem, exempt: !trusted || unseen });
             }
             Op::DeleteSecret => self.secret.write(self.now, None),
         }
-        self.look();
+        self.observe();
     }
 
     /// Runs until no work is left, and asserts that the cluster has converged.
-    pub(crate) fn comes_to_rest(&mut self) {
+    pub(crate) fn assert_converges(&mut self) {
         for _ in 0..10 {
-            self.work();
+            self.run_leader();
             self.pass(secs(MAX_API_LAG + 1));
         }
         let planned = self.plan();
@@ -248,7 +248,7 @@ impl World {
     }
 
     /// Stops every process for `time`, then restarts it.
-    pub(crate) fn is_down_for(&mut self, time: SignedDuration) {
+    pub(crate) fn simulate_outage(&mut self, time: SignedDuration) {
         self.now += time;
         for (place, process) in self.replicas.iter_mut().enumerate() {
             process.replica = replica(place);
@@ -258,12 +258,12 @@ impl World {
 
     fn pass(&mut self, time: SignedDuration) {
         self.now += time;
-        self.look();
+        self.observe();
     }
 
     fn run(&mut self, days: i64, until_due: bool) {
         let until = self.now + SignedDuration::from_hours(24 * days);
-        self.work();
+        self.run_leader();
         while self.now < until {
             // Wait as long as the planner requests, but tick the replicas at least twice a day.
             let wait = match self.plan().step {
@@ -274,12 +274,12 @@ impl World {
             if until_due && !matches!(self.plan().step, Step::Wait { .. }) {
                 return;
             }
-            self.work();
+            self.run_leader();
         }
     }
 
     /// Runs the leader until it has to wait.
-    fn work(&mut self) {
+    fn run_leader(&mut self) {
         for _ in 0..MAX_STEPS {
             self.leader_view.lag = secs(0);
             let planned = self.plan();
@@ -287,8 +287,8 @@ impl World {
                 self.leader_worked = self.now;
                 return;
             }
-            self.carry_out(&planned, ENTRIES);
-            self.look();
+            self.execute(&planned, ENTRIES);
+            self.observe();
         }
         panic!("the planner is looping: {}", self.plan().step.name());
     }
@@ -308,11 +308,11 @@ impl World {
     }
 
     /// Executes a step with the preconditions that the API server enforces.
-    fn carry_out(&mut self, planned: &Planned, dies_after: usize) {
+    fn execute(&mut self, planned: &Planned, dies_after: usize) {
         if let Step::PatchBundles { ca_bundle, targets } = &planned.step {
             for place in (0..ENTRIES).filter(|place| targets.contains(&entry(*place))).take(dies_after) {
                 if planned.bundle_versions[place] == self.bundles[place].version() {
-                    let bundle = Bundle { pem: ca_bundle.clone(), excused: false };
+                    let bundle = Bundle { pem: ca_bundle.clone(), exempt: false };
                     self.bundles[place].write(self.now, bundle);
                     self.writes += 1;
                 }
@@ -342,7 +342,7 @@ impl World {
     }
 
     /// Updates every view, ticks the replicas and checks the invariant.
-    fn look(&mut self) {
+    fn observe(&mut self) {
         let (secret, bundles, now) = (&self.secret, &self.bundles, self.now);
         self.api_servers.iter_mut().for_each(|view| view.catch_up(secret, bundles, now));
         for place in 0..self.replicas.len() {
@@ -377,7 +377,7 @@ impl World {
                     let seen = &bundle.0[version].1;
                     let key = (leaf.signer().subject.clone(), at, version);
                     let known = self.verified.contains(&key) && leaf.validity().contains(self.now);
-                    if seen.excused || known {
+                    if seen.exempt || known {
                         continue;
                     }
                     if let Err(error) = verify(leaf.chain(), &seen.pem, NAME, self.now) {

@@ -46,7 +46,7 @@ fn status() -> anyhow::Result<()> {
                 };
                 println!("{}", describe(&record, &health));
             }
-            Running::Passing(octet) => println!("cluster {octet}: owned by a test run or demo, and stops with it"),
+            Running::Temporary(octet) => println!("cluster {octet}: owned by a test run or demo, and stops with it"),
         }
     }
     Ok(())
@@ -71,7 +71,7 @@ fn down(number: Option<u8>) -> anyhow::Result<()> {
                 println!("cluster {} stopped", record.octet);
                 stopped += 1;
             }
-            Running::Passing(octet) if number == Some(octet) => {
+            Running::Temporary(octet) if number == Some(octet) => {
                 bail!("cluster {octet} belongs to a test run or demo; stop that process instead");
             }
             _ => {}

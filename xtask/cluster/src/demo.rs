@@ -15,12 +15,12 @@ use xtask::cluster::DemoArgs;
 
 use narrator::Narrator;
 use requests::Tally;
-use stage::Stage;
+use stage::Environment;
 
 /// The timeout for one drain. A handover takes seconds, or minutes if the cluster must pull images first.
-const ACT_WITHIN: Duration = Duration::from_mins(10);
+const DRAIN_TIMEOUT: Duration = Duration::from_mins(10);
 
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The Deployment that is drained.
 const WORKLOAD: &str = "web";
@@ -28,27 +28,27 @@ const WORKLOAD: &str = "web";
 pub(crate) fn run(args: &DemoArgs) -> anyhow::Result<()> {
     println!("Belay demo: a node is drained twice, without Belay and with it. The node runs a single-replica");
     println!("Deployment, and a client sends it 50 requests per second.\n");
-    let stage = Stage::set(args)?;
-    let outcome = stage.block_on(play(&stage));
+    let stage = Environment::set_up(args)?;
+    let outcome = stage.block_on(compare_drains(&stage));
     if args.keep {
-        stage.invite();
+        stage.wait_for_user();
     }
-    stage.clear();
+    stage.clean_up();
     outcome
 }
 
-async fn play(stage: &Stage) -> anyhow::Result<()> {
-    stage.workload().await?;
+async fn compare_drains(stage: &Environment) -> anyhow::Result<()> {
+    stage.create_workload().await?;
 
     println!("\n1. Without Belay\n");
-    let without = act(stage).await?;
+    let without = run_drain(stage).await?;
     println!("\n   {without}\n");
 
     stage.install_belay().await?;
     stage.protect().await?;
 
     println!("\n2. With Belay\n");
-    let with = act(stage).await?;
+    let with = run_drain(stage).await?;
     println!("\n   {with}\n");
 
     ensure!(without.failed > 0, "no request failed during the drain without Belay, so there is nothing to compare");
@@ -59,13 +59,13 @@ async fn play(stage: &Stage) -> anyhow::Result<()> {
 }
 
 /// Runs one drain, and prints its events as they happen.
-async fn act(stage: &Stage) -> anyhow::Result<Tally> {
-    let victim = stage.victim().await?;
+async fn run_drain(stage: &Environment) -> anyhow::Result<Tally> {
+    let victim = stage.ready_pod().await?;
     let requests = stage.requests().await?;
-    requests.flowing().await?;
-    let mut narrator = Narrator::begin(stage, &victim).await?;
+    requests.wait_for_responses().await?;
+    let mut narrator = Narrator::start(stage, &victim).await?;
     let drain = stage.drain(&victim.node).await?;
-    let result = tokio::time::timeout(ACT_WITHIN, watch(stage, &mut narrator, &drain)).await;
+    let result = tokio::time::timeout(DRAIN_TIMEOUT, watch(stage, &mut narrator, &drain)).await;
     stage.uncordon(&victim.node).await?;
     result.context("the drain timed out")??;
     let mut tally = requests.stop().await;
@@ -74,26 +74,26 @@ async fn act(stage: &Stage) -> anyhow::Result<Tally> {
 }
 
 /// Prints events until the drain has finished and the Deployment is available again.
-async fn watch(stage: &Stage, narrator: &mut Narrator, drain: &Running) -> anyhow::Result<()> {
+async fn watch(stage: &Environment, narrator: &mut Narrator, drain: &Running) -> anyhow::Result<()> {
     loop {
-        narrator.drainer(&drain.lines());
-        narrator.look(&stage.seen().await?);
+        narrator.report_drain_output(&drain.lines());
+        narrator.report_changes(&stage.observe().await?);
         if !drain.is_running() {
             break;
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
-    let exit = drain.exit(LOOK.saturating_mul(50)).await?;
-    narrator.drainer(&exit.lines);
+    let exit = drain.exit(POLL_INTERVAL.saturating_mul(50)).await?;
+    narrator.report_drain_output(&exit.lines);
     if !exit.success() {
         bail!("{exit}");
     }
     loop {
-        let seen = stage.seen().await?;
-        narrator.look(&seen);
-        if seen.is_whole() {
+        let seen = stage.observe().await?;
+        narrator.report_changes(&seen);
+        if seen.is_settled() {
             return Ok(());
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

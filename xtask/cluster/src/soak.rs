@@ -3,20 +3,20 @@
 use std::io::Write as _;
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::soak::{self, Entries, Soak};
+use belay_e2e::soak::{self, Soak, WebhookEntries};
 use xtask::cluster::SoakArgs;
 
 /// Runs the soak test. Ctrl-C stops it gracefully, and a second Ctrl-C exits immediately.
 pub(crate) fn run(args: &SoakArgs) -> anyhow::Result<()> {
     let entries = match (args.ignore, args.no_standby) {
-        (false, _) => Entries::Fail,
-        (true, true) => Entries::Ignore,
-        (true, false) => Entries::Standby,
+        (false, _) => WebhookEntries::Fail,
+        (true, true) => WebhookEntries::Ignore,
+        (true, false) => WebhookEntries::Standby,
     };
     let soak = Soak { entries, drains: args.drains, seed: args.seed, parallel: usize::from(args.parallel) };
-    let tally = soak::run(&soak, &say, interrupted())?;
+    let tally = soak::run(&soak, &print_line, interrupted())?;
     let table = tally.to_string();
-    say(&format!("\n{table}"));
+    print_line(&format!("\n{table}"));
     if let Some(path) = &args.report {
         std::fs::write(path, &table).with_context(|| format!("cannot write {}", path.display()))?;
     }
@@ -25,7 +25,7 @@ pub(crate) fn run(args: &SoakArgs) -> anyhow::Result<()> {
 }
 
 /// Prints a line and flushes it, so that redirected output is not delayed.
-fn say(line: &str) {
+fn print_line(line: &str) {
     println!("{line}");
     // If the terminal is closed, the run continues so that it can write its report.
     let _ = std::io::stdout().flush();

@@ -1,19 +1,19 @@
 use super::*;
 
 #[test]
-fn the_page_has_a_place_for_figures() {
-    let page = fs::read_to_string(workspace::folder().join("docs/benchmarks.md")).unwrap();
-    assert!(put(&page, "| a |\n").is_some());
+fn benchmarks_page_has_table_markers() {
+    let page = fs::read_to_string(workspace::root_dir().join("docs/benchmarks.md")).unwrap();
+    assert!(replace_table(&page, "| a |\n").is_some());
 }
 
 #[test]
-fn a_table_takes_the_place_of_the_one_before() {
+fn new_table_replaces_previous_table() {
     let [begin, end] = MARKS;
     let text = format!("one\n\n{begin}{end}\n\ntwo\n");
-    let once = put(&text, "| a |\n").unwrap();
+    let once = replace_table(&text, "| a |\n").unwrap();
     assert_eq!(once, format!("one\n\n{begin}\n| a |\n\n{end}\n\ntwo\n"));
-    assert_eq!(put(&once, "| a |\n").unwrap(), once);
-    assert_eq!(put("one", "| a |\n"), None);
+    assert_eq!(replace_table(&once, "| a |\n").unwrap(), once);
+    assert_eq!(replace_table("one", "| a |\n"), None);
 }
 
 #[test]

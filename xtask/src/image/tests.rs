@@ -1,14 +1,14 @@
 use super::*;
 
 #[test]
-fn the_last_stage_is_the_dockerfiles_own() {
+fn last_stage_comes_from_dockerfile() {
     let stage = last_stage(&dockerfile().unwrap()).unwrap();
     assert!(stage.starts_with("FROM scratch\n") && stage.contains("\nCOPY rootfs /\n"), "{stage}");
     assert!(stage.contains("\nUSER 65532:65532\n"), "{stage}");
 }
 
 #[test]
-fn a_dockerfile_that_goes_another_way_is_refused() {
+fn unexpected_dockerfile_is_rejected() {
     let own = dockerfile().unwrap();
     let copy = "COPY --from=build /rootfs /\n";
     let others = [
@@ -24,7 +24,7 @@ fn a_dockerfile_that_goes_another_way_is_refused() {
 }
 
 /// Returns buildah's description of a valid image, with one configuration field replaced.
-fn image_but(field: &str, value: Value) -> Value {
+fn image_with(field: &str, value: Value) -> Value {
     let mut image = json!({ "OCIv1": { "config": {
         "User": "65532:65532",
         "ExposedPorts": { "8080/tcp": {}, "8443/tcp": {} },
@@ -37,8 +37,8 @@ fn image_but(field: &str, value: Value) -> Value {
 }
 
 #[test]
-fn an_image_is_refused_for_each_field_that_is_another() {
-    check_config(&image_but("User", json!("65532:65532"))).unwrap();
+fn unexpected_config_field_is_rejected() {
+    check_config(&image_with("User", json!("65532:65532"))).unwrap();
     let others = [
         ("User", Value::Null),
         ("User", json!("0")),
@@ -51,7 +51,7 @@ fn an_image_is_refused_for_each_field_that_is_another() {
         ("Labels", json!({})),
     ];
     for (field, value) in others {
-        assert!(check_config(&image_but(field, value.clone())).is_err(), "{field}: {value}");
+        assert!(check_config(&image_with(field, value.clone())).is_err(), "{field}: {value}");
     }
 }
 
@@ -83,7 +83,7 @@ impl Drop for Layout {
 }
 
 #[test]
-fn the_files_are_these_and_no_others() {
+fn image_must_contain_exactly_the_expected_files() {
     let layout = Layout::new("files", 7);
     assert_eq!(check_files(&layout.0).unwrap(), 7);
     layout.file("bin/sh", 0o755);
@@ -100,7 +100,7 @@ fn the_files_are_these_and_no_others() {
 }
 
 #[test]
-fn an_image_that_is_too_large_is_refused() {
-    assert_eq!(check_files(&Layout::new("most", MOST_BYTES).0).unwrap(), MOST_BYTES);
-    assert!(check_files(&Layout::new("more", MOST_BYTES + 1).0).is_err());
+fn oversized_image_is_rejected() {
+    assert_eq!(check_files(&Layout::new("most", MAX_BYTES).0).unwrap(), MAX_BYTES);
+    assert!(check_files(&Layout::new("more", MAX_BYTES + 1).0).is_err());
 }

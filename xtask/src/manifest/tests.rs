@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn an_image_is_named_by_its_tag_or_digest() {
+fn image_reference_accepts_tag_or_digest() {
     let values = |image| image_values(image).ok().map(|values| values.join(" ").replace("--set-string=image.", ""));
     assert_eq!(values("localhost:5000/belay:1").as_deref(), Some("repository=localhost:5000/belay tag=1"));
     assert_eq!(values("belay@sha256:ab").as_deref(), Some("repository=belay digest=sha256:ab"));

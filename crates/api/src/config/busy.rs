@@ -134,13 +134,13 @@ pub struct EvictionConfig {
 
 /// The labels and namespaces by which a rule selects pods.
 #[derive(Clone, Debug)]
-pub struct Selects {
+pub struct RuleSelector {
     pub selector: Selector,
     /// Empty means all namespaces.
     pub namespaces: Vec<String>,
 }
 
-impl Selects {
+impl RuleSelector {
     /// Returns whether a pod in this namespace with these labels is selected.
     pub fn matches(&self, namespace: &str, labels: &std::collections::BTreeMap<String, String>) -> bool {
         self.covers(namespace) && self.selector.matches(labels)
@@ -153,14 +153,14 @@ impl Selects {
 }
 
 /// Compiled rules and their selectors, in the same order.
-pub(super) type Compiled = (Vec<Rule>, Vec<Selects>);
+pub(super) type CompiledRules = (Vec<Rule>, Vec<RuleSelector>);
 
 impl BusyHints {
     /// Compiles the rules and their selectors. Returns no rules if busy hints are disabled.
     ///
     /// # Errors
     /// Returns the invalid key and the problem.
-    pub fn compile(&self) -> Result<Compiled, (&'static str, String)> {
+    pub fn compile(&self) -> Result<CompiledRules, (&'static str, String)> {
         const KEY: &str = "busyHints.rules";
         if !self.enabled {
             return Ok((Vec::new(), Vec::new()));
@@ -171,15 +171,15 @@ impl BusyHints {
         }
         let specs = self.rules.iter().map(RuleConfig::spec).collect();
         let rules = Rule::compile_all(specs).map_err(|error| (KEY, error.to_string()))?;
-        let selects = self.rules.iter().map(RuleConfig::selects).collect::<Result<_, _>>();
+        let selects = self.rules.iter().map(RuleConfig::compile_selector).collect::<Result<_, _>>();
         Ok((rules, selects.map_err(|problem| (KEY, problem))?))
     }
 }
 
 impl RuleConfig {
-    fn selects(&self) -> Result<Selects, String> {
+    fn compile_selector(&self) -> Result<RuleSelector, String> {
         let selector = self.pod_selector.compile().map_err(|problem| format!("rule {}: {problem}", self.name))?;
-        Ok(Selects { selector, namespaces: self.namespaces.clone() })
+        Ok(RuleSelector { selector, namespaces: self.namespaces.clone() })
     }
 
     fn spec(&self) -> RuleSpec {

@@ -42,11 +42,11 @@ pub struct Consolidation {
 }
 
 /// Keys that only the controller uses. The CLI ignores them.
-const OF_CONTROLLERS: [&str; 2] = ["instanceTypes", "interval"];
+const CONTROLLER_ONLY_KEYS: [&str; 2] = ["instanceTypes", "interval"];
 
 /// Any file with a `consolidation` section: a configuration of any Belay version, Helm values, or the section alone.
 #[derive(Deserialize)]
-struct Part {
+struct FileWithConsolidation {
     consolidation: serde_json::Map<String, serde_json::Value>,
 }
 
@@ -56,10 +56,10 @@ impl Consolidation {
     /// # Errors
     /// Fails if the section is invalid, or if it is missing and `text` is not a valid configuration.
     pub fn parse(path: &Path, text: &str) -> Result<Self, ConfigError> {
-        let Ok(Part { consolidation: mut keys }) = serde_saphyr::from_str(text) else {
+        let Ok(FileWithConsolidation { consolidation: mut keys }) = serde_saphyr::from_str(text) else {
             return Config::parse(path, text).map(|config| config.consolidation);
         };
-        keys.retain(|key, value| !value.is_null() && !OF_CONTROLLERS.contains(&key.as_str()));
+        keys.retain(|key, value| !value.is_null() && !CONTROLLER_ONLY_KEYS.contains(&key.as_str()));
         let wrong = |(key, problem)| ConfigError::Value { path: path.into(), key, problem };
         let consolidation = Self::deserialize(keys).map_err(|error| wrong(("consolidation", error.to_string())))?;
         consolidation.check().map_err(wrong)?;
@@ -249,7 +249,7 @@ impl Consolidation {
     }
 
     /// Returns `options` with the Karpenter settings from this section applied.
-    pub fn rules(&self, options: Options) -> Options {
+    pub fn simulation_options(&self, options: Options) -> Options {
         Options { preferences: self.preferences.into(), spot_to_spot: self.spot_to_spot, ..options }
     }
 

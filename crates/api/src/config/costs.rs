@@ -9,7 +9,7 @@ mod tests;
 use std::time::Duration;
 
 use belay_decide::cost::Options;
-use belay_decide::cost::view::MOST_NODES;
+use belay_decide::cost::view::MAX_RANKED_NODES;
 use jiff::SignedDuration;
 use serde::Deserialize;
 
@@ -59,8 +59,8 @@ impl DeletionCost {
         let second = Duration::from_secs(1);
         between(
             "deletionCost.maxNodes",
-            (1..=MOST_NODES).contains(&self.max_nodes),
-            &format!("from 1 to {MOST_NODES}, because more nodes would leave no gaps between ranks"),
+            (1..=MAX_RANKED_NODES).contains(&self.max_nodes),
+            &format!("from 1 to {MAX_RANKED_NODES}, because more nodes would leave no gaps between ranks"),
         )?;
         between(
             "deletionCost.settlePeriod",
@@ -82,16 +82,16 @@ impl DeletionCost {
             max_nodes: self.max_nodes,
             pools: (!self.node_pools.is_empty()).then_some(pools),
             span_zones: self.spread_zones,
-            settle: span(self.settle_period),
+            settle: to_signed(self.settle_period),
         }
     }
 
     /// Returns the length of the first pause after a conflict with another controller.
-    pub fn stand_down(&self) -> SignedDuration {
-        span(self.stand_down_period)
+    pub fn initial_pause(&self) -> SignedDuration {
+        to_signed(self.stand_down_period)
     }
 }
 
-fn span(duration: Duration) -> SignedDuration {
+fn to_signed(duration: Duration) -> SignedDuration {
     SignedDuration::try_from(duration).unwrap_or(SignedDuration::MAX)
 }

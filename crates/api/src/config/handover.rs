@@ -12,8 +12,8 @@ use crate as api;
 
 /// The minimum `abandonAfter`. Cluster Autoscaler retries an eviction for 2 minutes and tries again 3 minutes later
 /// (`--scale-down-delay-after-failure`). Its last request can be recorded up to 1 minute late
-/// (`belay_webhook::recorder::NOTE_EVERY`), and the write itself also takes time.
-const SHORTEST_ABANDON_AFTER: Duration = Duration::from_secs(270);
+/// (`belay_webhook::recorder::STATUS_UPDATE_INTERVAL`), and the write itself also takes time.
+const MIN_ABANDON_AFTER: Duration = Duration::from_secs(270);
 
 /// The policy for Deployments without a HandoverPolicy.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
@@ -105,7 +105,7 @@ impl Default for ScaleConfig {
 impl ScaleConfig {
     /// Validates the section. The error is the invalid key and the problem.
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
-        if self.abandon_after < SHORTEST_ABANDON_AFTER {
+        if self.abandon_after < MIN_ABANDON_AFTER {
             let problem = "must be at least 4m30s, otherwise surge replicas could be removed before Cluster Autoscaler \
                            retries the drain (it waits 3m, and a request can be recorded 1m late)";
             return Err(("evictionHold.scale.abandonAfter", problem.to_owned()));

@@ -42,8 +42,10 @@ impl Config {
             Err((key, problem)) => return vec![Mistake { key, problem }],
         };
         let of_rules = self.busy_hints.rules.iter().zip(&rules).flat_map(|(written, rule)| {
-            let problems = [of_selection(written, &hold.excluded_namespaces), of_expressions(rule, schemas)].concat();
-            let problems = problems.into_iter().chain(written.owner.iter().flat_map(|owner| of_owner(owner, schemas)));
+            let problems =
+                [check_selection(written, &hold.excluded_namespaces), check_expressions(rule, schemas)].concat();
+            let problems =
+                problems.into_iter().chain(written.owner.iter().flat_map(|owner| check_owner(owner, schemas)));
             problems.map(|problem| format!("rule {}: {problem}", written.name))
         });
         let is_evictor = |name: &str| {
@@ -52,15 +54,15 @@ impl Config {
         let pool = "a pool name, a pattern such as gpu-*, or labels such as \"tier=batch,arch=arm64\"";
         let all = [
             ("busyHints.rules", of_rules.collect()),
-            ("deletionCost.nodePools", of_list(&self.deletion_cost.node_pools, pools::is_valid, pool)),
-            ("evictionHold.excludedNamespaces", of_list(&hold.excluded_namespaces, is_dns_label, NAMESPACE)),
+            ("deletionCost.nodePools", check_list(&self.deletion_cost.node_pools, pools::is_valid, pool)),
+            ("evictionHold.excludedNamespaces", check_list(&hold.excluded_namespaces, is_dns_label, NAMESPACE)),
             (
                 "evictionHold.ignoreEvictors",
-                of_list(&hold.ignore_evictors, is_evictor, "a user name, or a prefix followed by '*'"),
+                check_list(&hold.ignore_evictors, is_evictor, "a user name, or a prefix followed by '*'"),
             ),
             (
                 "evictionHold.defaultPolicy.namespaces",
-                of_list(&hold.default_policy.namespaces, |name| name == "*" || is_dns_label(name), NAMESPACE),
+                check_list(&hold.default_policy.namespaces, |name| name == "*" || is_dns_label(name), NAMESPACE),
             ),
         ];
         all.into_iter()
@@ -75,7 +77,7 @@ impl Config {
     }
 }
 
-fn of_list(entries: &[String], is_valid: impl Fn(&str) -> bool, wanted: &str) -> Vec<String> {
+fn check_list(entries: &[String], is_valid: impl Fn(&str) -> bool, wanted: &str) -> Vec<String> {
     let mut seen = HashSet::new();
     let problems = entries.iter().filter_map(|entry| match (is_valid(entry), seen.insert(entry)) {
         (false, _) => Some(format!("{entry:?} is not {wanted}")),
@@ -85,16 +87,16 @@ fn of_list(entries: &[String], is_valid: impl Fn(&str) -> bool, wanted: &str) ->
     problems.collect()
 }
 
-fn of_selection(rule: &RuleConfig, excluded: &[String]) -> Vec<String> {
+fn check_selection(rule: &RuleConfig, excluded: &[String]) -> Vec<String> {
     let excluded = rule.namespaces.iter().filter(|name| *name == ALWAYS_EXCLUDED || excluded.contains(name));
     let excluded = excluded.map(|name| {
         format!("{name} is excluded: rules never apply to kube-system or to evictionHold.excludedNamespaces")
     });
-    let namespaces = of_list(&rule.namespaces, is_dns_label, NAMESPACE).into_iter().chain(excluded);
+    let namespaces = check_list(&rule.namespaces, is_dns_label, NAMESPACE).into_iter().chain(excluded);
     namespaces.map(|problem| format!("namespaces: {problem}")).chain(rule.pod_selector.mistakes()).collect()
 }
 
-fn of_owner(owner: &OwnerConfig, schemas: &Schemas) -> Vec<String> {
+fn check_owner(owner: &OwnerConfig, schemas: &Schemas) -> Vec<String> {
     let is_word =
         |text: &str, first: fn(char) -> bool, rest: fn(char) -> bool| text.starts_with(first) && text.chars().all(rest);
     let through = owner.through.iter().map(|one| ("owner.through", &one.group, &one.kind, &one.resource));
@@ -111,7 +113,7 @@ fn of_owner(owner: &OwnerConfig, schemas: &Schemas) -> Vec<String> {
             problems.push(format!("{key}.kind: {kind:?} is not a valid kind: use PascalCase, such as StatefulSet"));
         }
         if let Some(GroupKind { group, kind }) =
-            schemas.meant(&GroupKind::new(group, kind)).filter(|_| problems.is_empty())
+            schemas.suggest_kind(&GroupKind::new(group, kind)).filter(|_| problems.is_empty())
         {
             problems.push(format!("{key}: Kubernetes has no such kind; did you mean group {group:?}, kind {kind}?"));
         }
@@ -129,14 +131,15 @@ fn of_owner(owner: &OwnerConfig, schemas: &Schemas) -> Vec<String> {
             |letter| letter.is_ascii_alphanumeric() || "-_".contains(letter),
         )
     };
-    let fields = of_list(&owner.job_fields, |path| path.split('.').all(is_field), "a field path such as status.jobId");
+    let fields =
+        check_list(&owner.job_fields, |path| path.split('.').all(is_field), "a field path such as status.jobId");
     problems.extend(fields.into_iter().map(|problem| format!("owner.jobFields: {problem}")));
     problems
 }
 
-fn of_expressions(rule: &Rule, schemas: &Schemas) -> Vec<String> {
-    let pod = schemas.of(&GroupKind::new("", "Pod"));
-    let owner = rule.spec.owner.as_ref().map_or(pod, |owner| schemas.of(&owner.kind));
+fn check_expressions(rule: &Rule, schemas: &Schemas) -> Vec<String> {
+    let pod = schemas.schema_for(&GroupKind::new("", "Pod"));
+    let owner = rule.spec.owner.as_ref().map_or(pod, |owner| schemas.schema_for(&owner.kind));
     let states = rule.states.iter().enumerate().flat_map(|(index, (state, expression))| {
         let problems = expression.mistakes(pod, owner).into_iter();
         problems.map(move |problem| format!("states[{index}] ({}): {problem}", state.as_str()))

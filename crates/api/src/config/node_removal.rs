@@ -13,10 +13,10 @@ use serde::{Deserialize, Deserializer};
 use super::duration;
 
 /// The maximum `signalStability`. A drain would be over after this time.
-const LONGEST_STABILITY: Duration = Duration::from_mins(10);
+const MAX_STABILITY: Duration = Duration::from_mins(10);
 
 /// The maximum notice period, which equals the maximum `readinessDeadlineSeconds`.
-const LONGEST_NOTICE: Duration = Duration::from_hours(24);
+const MAX_NOTICE: Duration = Duration::from_hours(24);
 
 /// Node removal signals.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
@@ -62,7 +62,7 @@ impl Default for NodeRemovalConfig {
 impl NodeRemovalConfig {
     /// Validates the section. The error is the invalid key and the problem.
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
-        if !(Duration::from_secs(1)..=LONGEST_STABILITY).contains(&self.signal_stability) {
+        if !(Duration::from_secs(1)..=MAX_STABILITY).contains(&self.signal_stability) {
             let problem = "must be from 1s to 10m: a shorter time would react to transient signals, and a drain does \
                            not wait longer";
             return Err(("evictionHold.doom.signalStability", problem.to_owned()));
@@ -80,7 +80,7 @@ impl NodeRemovalConfig {
             if !seen.insert(key) {
                 return Err(format!("{key} is listed twice"));
             }
-            if notice.is_some_and(|notice| !(Duration::from_secs(1)..=LONGEST_NOTICE).contains(&notice)) {
+            if notice.is_some_and(|notice| !(Duration::from_secs(1)..=MAX_NOTICE).contains(&notice)) {
                 return Err(format!(
                     "the notice of {key} must be from 1s to 24h; omit it if the node is not removed until it is drained"
                 ));
@@ -109,16 +109,16 @@ impl NodeRemovalConfig {
 
     /// Returns the configured signals, which add to the built-in ones.
     pub fn signals(&self) -> Signals {
-        let taints = self.taints.iter().map(|taint| (taint.key.clone(), taint.notice.map(span)));
+        let taints = self.taints.iter().map(|taint| (taint.key.clone(), taint.notice.map(to_signed)));
         Signals { taints: taints.collect(), conditions: self.conditions.clone() }
     }
 
     /// Returns `signalStability` as a signed duration.
     pub fn stability(&self) -> SignedDuration {
-        span(self.signal_stability)
+        to_signed(self.signal_stability)
     }
 }
 
-fn span(duration: Duration) -> SignedDuration {
+fn to_signed(duration: Duration) -> SignedDuration {
     SignedDuration::try_from(duration).unwrap_or(SignedDuration::MAX)
 }

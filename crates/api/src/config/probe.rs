@@ -7,10 +7,10 @@ use serde::Deserialize;
 use super::duration;
 
 /// The minimum interval. Detecting a hung webhook takes the full webhook timeout (3s by default).
-const SHORTEST: Duration = Duration::from_secs(5);
+const MIN_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The maximum interval. The chart's alert treats a result as stale after 15 minutes.
-const LONGEST: Duration = Duration::from_mins(10);
+const MAX_INTERVAL: Duration = Duration::from_mins(10);
 
 /// Settings for the leader's self-probe.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
@@ -30,7 +30,7 @@ impl Default for Probe {
 impl Probe {
     /// Validates the section. The error is the invalid key and the problem.
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
-        if (SHORTEST..=LONGEST).contains(&self.interval) {
+        if (MIN_INTERVAL..=MAX_INTERVAL).contains(&self.interval) {
             return Ok(());
         }
         Err(("probe.interval", "must be from 5s to 10m".to_owned()))

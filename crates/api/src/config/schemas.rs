@@ -49,13 +49,13 @@ impl Schemas {
     }
 
     /// Returns the built-in kind that `kind` is a misspelling of. Only built-in API groups have no dot in their name.
-    pub(super) fn meant(&self, kind: &GroupKind) -> Option<GroupKind> {
+    pub(super) fn suggest_kind(&self, kind: &GroupKind) -> Option<GroupKind> {
         let names = self.built_in.as_object().filter(|_| !kind.group.contains('.') && !self.has(kind))?.keys();
         let mut kinds = names.map(|name| name.split_once('.').unwrap_or((name, "")));
         kinds.find(|(name, _)| name.eq_ignore_ascii_case(&kind.kind)).map(|(name, group)| GroupKind::new(group, name))
     }
 
-    pub(super) fn of(&self, kind: &GroupKind) -> Schema<'_> {
+    pub(super) fn schema_for(&self, kind: &GroupKind) -> Schema<'_> {
         match self.served.get(kind) {
             Some((definitions, name)) => Schema::named(definitions, name),
             None if self.has(kind) => Schema::named(&self.built_in, &kind.to_string()),

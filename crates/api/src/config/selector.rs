@@ -10,7 +10,8 @@ use kube::core::Selector;
 use serde::Deserialize;
 use serde_json::Value;
 
-const LABEL_WORD: &str = "use at most 63 letters, digits, '-', '_' or '.', starting and ending with a letter or digit";
+const LABEL_SYNTAX: &str =
+    "use at most 63 letters, digits, '-', '_' or '.', starting and ending with a letter or digit";
 
 /// A label selector that retains unknown keys.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
@@ -59,11 +60,11 @@ impl PodSelector {
         });
         let keys = labels.clone().map(|(key, _)| key).chain(requirements.clone().map(|requirement| &requirement.key));
         let keys = keys.filter(|key| !is_label_key(key)).map(|key| {
-            format!("podSelector: {key:?} is not a valid label key: {LABEL_WORD}, with an optional domain/ prefix")
+            format!("podSelector: {key:?} is not a valid label key: {LABEL_SYNTAX}, with an optional domain/ prefix")
         });
         let values = labels.map(|(_, value)| value).chain(requirements.flat_map(|one| one.values.iter().flatten()));
         let values = values.filter(|value| !is_label_value(value));
-        let values = values.map(|value| format!("podSelector: {value:?} is not a valid label value: {LABEL_WORD}"));
+        let values = values.map(|value| format!("podSelector: {value:?} is not a valid label value: {LABEL_SYNTAX}"));
         unknown.chain(within).chain(keys).chain(values).collect()
     }
 }
@@ -75,10 +76,12 @@ impl Requirement {
             ("In" | "NotIn", true) | ("Exists" | "DoesNotExist", false) => {
                 Ok(LabelSelectorRequirement { key, operator, values })
             }
-            ("In" | "NotIn", false) => Err(format!("operator {operator} for key {key} has no values: add at least one")),
-            ("Exists" | "DoesNotExist", true) => {
-                Err(format!("operator {operator} for key {key} does not accept values: remove them, or use In or NotIn"))
+            ("In" | "NotIn", false) => {
+                Err(format!("operator {operator} for key {key} has no values: add at least one"))
             }
+            ("Exists" | "DoesNotExist", true) => Err(format!(
+                "operator {operator} for key {key} does not accept values: remove them, or use In or NotIn"
+            )),
             _ => Err(format!("invalid operator {operator:?} for key {key}: use In, NotIn, Exists or DoesNotExist")),
         }
     }

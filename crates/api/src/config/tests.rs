@@ -11,7 +11,7 @@ fn parse(text: &str) -> Result<Config, ConfigError> {
 }
 
 #[test]
-fn what_is_left_out_has_the_documented_default() {
+fn omitted_keys_use_documented_defaults() {
     let config = parse(MINIMAL).unwrap();
     assert!(config.eviction_hold.enabled);
     assert_eq!(config.eviction_hold.history_ttl, Duration::from_hours(1));
@@ -21,18 +21,18 @@ fn what_is_left_out_has_the_documented_default() {
 }
 
 #[test]
-fn nobody_asks_about_evictions_that_are_not_held() {
+fn probe_runs_only_if_evictions_can_be_held() {
     let rule = "{name: a, podSelector: {matchLabels: {a: b}}, states: [{state: Busy, when: 'true'}]}";
     let busy = format!("evictionHold: {{enabled: false}}\nbusyHints: {{enabled: true, rules: [{rule}]}}");
     let table =
         [("", true), ("probe: {enabled: false}", false), ("evictionHold: {enabled: false}", false), (&*busy, true)];
     for (extra, probes) in table {
-        assert_eq!(parse(&format!("{MINIMAL}{extra}\n")).unwrap().probes(), probes, "{extra}");
+        assert_eq!(parse(&format!("{MINIMAL}{extra}\n")).unwrap().is_probe_enabled(), probes, "{extra}");
     }
 }
 
 #[test]
-fn a_wrong_file_is_told_by_key_and_fix() {
+fn invalid_file_error_includes_key_and_fix() {
     let table: &[(&str, &str, &[&str])] = &[
         ("an unknown key", "evictionHold: {enable: true}", &["enable", "enabled"]),
         ("an unknown section", "evictionHolds: {}", &["evictionHolds", "evictionHold"]),
@@ -89,7 +89,7 @@ fn a_wrong_file_is_told_by_key_and_fix() {
 }
 
 #[test]
-fn certificates_that_contradict_each_other_are_told_by_key_and_fix() {
+fn conflicting_certs_error_includes_key_and_fix() {
     for (certs, expected) in [
         ("{secretName: a, dnsNames: []}", Err(["certs.dnsNames", "at least one"])),
         ("{dnsNames: [a]}", Err(["certs.secretName", "belay-ca"])),
@@ -115,7 +115,7 @@ fn certificates_that_contradict_each_other_are_told_by_key_and_fix() {
 }
 
 #[test]
-fn a_missing_file_says_which() {
+fn missing_file_error_includes_path() {
     let error = Config::load(Path::new("/nonexistent/config.yaml")).unwrap_err().to_string();
     assert!(error.contains("/nonexistent/config.yaml"), "{error}");
 }

@@ -6,12 +6,12 @@ use serde_saphyr::{Error, MessageFormatter, UserMessageFormatter};
 
 /// Formats the error with the surrounding lines of the file.
 pub(super) fn describe(error: &Error) -> String {
-    error.render_with_formatter(&Plain)
+    error.render_with_formatter(&PlainFormatter)
 }
 
-struct Plain;
+struct PlainFormatter;
 
-impl MessageFormatter for Plain {
+impl MessageFormatter for PlainFormatter {
     fn format_message<'a>(&self, error: &'a Error) -> Cow<'a, str> {
         match error {
             Error::InvalidScalar { ty, .. } if ty.starts_with('u') => "expected a whole number, 0 or greater".into(),
@@ -27,10 +27,12 @@ impl MessageFormatter for Plain {
             | Error::ExpectedStringKeyForExternallyTaggedEnum { .. } => "expected a single value".into(),
             Error::Eof { .. } => "the file is empty or truncated".into(),
             Error::SerdeMissingField { field, .. } => format!("missing required key {field}").into(),
-            Error::SerdeUnknownField { field, expected, .. } => {
-                format!("unknown key {field}{}; valid keys are {}", other_file(field, expected), expected.join(", "))
-                    .into()
-            }
+            Error::SerdeUnknownField { field, expected, .. } => format!(
+                "unknown key {field}{}; valid keys are {}",
+                wrong_file_hint(field, expected),
+                expected.join(", ")
+            )
+            .into(),
             Error::SerdeUnknownVariant { variant, expected, .. } => {
                 format!("invalid value {variant:?}; valid values are {}", expected.join(", ")).into()
             }
@@ -40,7 +42,7 @@ impl MessageFormatter for Plain {
 }
 
 /// Returns a hint if an unknown top-level key shows that the file is a ConfigMap or Helm values.
-fn other_file(key: &str, expected: &[&str]) -> &'static str {
+fn wrong_file_hint(key: &str, expected: &[&str]) -> &'static str {
     match key {
         _ if !expected.contains(&"webhookConfigurations") => "",
         "apiVersion" | "kind" | "data" | "metadata" => {

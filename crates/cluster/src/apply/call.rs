@@ -32,17 +32,17 @@ pub(super) fn delete_params_if_unchanged(object: &ObjectRef) -> DeleteParams {
 
 /// Awaits an API call with the write timeout.
 pub async fn with_timeout<T>(object: String, call: impl Future<Output = kube::Result<T>>) -> Result<T, ApplyError> {
-    within(WRITE_TIMEOUT, object, call).await
+    with_custom_timeout(WRITE_TIMEOUT, object, call).await
 }
 
 /// Awaits an API call with the given timeout.
-pub async fn within<T>(
+pub async fn with_custom_timeout<T>(
     limit: Duration,
     object: String,
     call: impl Future<Output = kube::Result<T>>,
 ) -> Result<T, ApplyError> {
     match tokio::time::timeout(limit, call).await {
-        Ok(result) => result.map_err(|error| ApplyError::of(error, object)),
+        Ok(result) => result.map_err(|error| ApplyError::from_kube(error, object)),
         Err(_) => {
             let message = format!("timed out after {}s", limit.as_secs());
             Err(ApplyError::Unreachable { object, message })

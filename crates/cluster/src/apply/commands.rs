@@ -31,7 +31,7 @@ pub fn target(action: &Action) -> (&'static str, &str) {
 /// Performs actions in order with `write`, and stops at the first failure.
 ///
 /// If an undo action is rejected, the following undo actions still run, but the record is not written.
-pub async fn in_order<'a, F: Future<Output = Result<(), ApplyError>>>(
+pub async fn perform_in_order<'a, F: Future<Output = Result<(), ApplyError>>>(
     actions: &'a [Action],
     mut write: impl FnMut(&'a Action) -> F,
 ) -> Result<(), ApplyError> {
@@ -53,7 +53,7 @@ pub async fn in_order<'a, F: Future<Output = Result<(), ApplyError>>>(
 
 impl Applier {
     /// Performs one action of a command. Returns whether it changed anything.
-    pub async fn command(&self, action: &Action) -> Result<bool, ApplyError> {
+    pub async fn perform_command_action(&self, action: &Action) -> Result<bool, ApplyError> {
         let (kind, name) = target(action);
         let counted = if matches!(action, Action::Record { .. }) { "ConsolidationPlanStatus" } else { kind };
         self.write(counted, format!("{kind} {name}"), perform(&self.client, action)).await
@@ -73,11 +73,11 @@ pub async fn perform(client: &Client, action: &Action) -> kube::Result<bool> {
         }
         Action::Taint { node, provider_id } => {
             let is_it = |node: &DynamicObject| node.data["spec"]["providerID"] == **provider_id;
-            change(&nodes(client), node, |node| taints(node, true).filter(|_| is_it(node))).await
+            read_and_patch(&nodes(client), node, |node| taint_patch(node, true).filter(|_| is_it(node))).await
         }
-        Action::Untaint { node } => change(&nodes(client), node, |node| taints(node, false)).await,
-        Action::UnlabelNode(node) => change(&nodes(client), node, unlabelled).await,
-        Action::UnlabelNodeClaim(claim) => change(&node_claims(client), claim, unlabelled).await,
+        Action::Untaint { node } => read_and_patch(&nodes(client), node, |node| taint_patch(node, false)).await,
+        Action::UnlabelNode(node) => read_and_patch(&nodes(client), node, unlabel_patch).await,
+        Action::UnlabelNodeClaim(claim) => read_and_patch(&node_claims(client), claim, unlabel_patch).await,
         Action::CreateNodeClaim(claim) => {
             let claim = serde_json::from_value(claim.clone()).map_err(kube::Error::SerdeError)?;
             let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
@@ -101,7 +101,7 @@ async fn delete(client: &Client, name: &str, params: &DeleteParams) -> kube::Res
 
 /// Reads an object and patches it with its resourceVersion as a precondition. A merge patch replaces the whole taint
 /// list, so without the precondition it could restore or drop another controller's taint.
-async fn change(
+async fn read_and_patch(
     api: &Api<DynamicObject>,
     name: &str,
     patch: impl FnOnce(&DynamicObject) -> Option<Value>,
@@ -113,7 +113,7 @@ async fn change(
 }
 
 /// Returns the patch that adds or removes Belay's taint, or `None` if no change is needed.
-fn taints(node: &DynamicObject, is_wanted: bool) -> Option<Value> {
+fn taint_patch(node: &DynamicObject, is_wanted: bool) -> Option<Value> {
     let all = node.data["spec"]["taints"].as_array().into_iter().flatten().cloned();
     let (ours, mut others): (Vec<Value>, Vec<Value>) = all.partition(|taint| taint["key"] == CONSOLIDATING);
     others.extend(is_wanted.then(|| json!({ "key": CONSOLIDATING, "effect": "NoSchedule" })));
@@ -121,7 +121,7 @@ fn taints(node: &DynamicObject, is_wanted: bool) -> Option<Value> {
 }
 
 /// Returns the patch that removes the replacement label, or `None` if the object does not have it.
-fn unlabelled(object: &DynamicObject) -> Option<Value> {
+fn unlabel_patch(object: &DynamicObject) -> Option<Value> {
     let mut patch = json!({ "metadata": { "labels": { REPLACEMENT: null } } });
     if added_do_not_disrupt(object.labels().get(REPLACEMENT)?) {
         patch["metadata"]["annotations"] = json!({ DO_NOT_DISRUPT: null });

@@ -56,7 +56,7 @@ impl ApplyError {
     }
 
     /// Classifies a client error for an object.
-    pub fn of(error: kube::Error, object: String) -> Self {
+    pub fn from_kube(error: kube::Error, object: String) -> Self {
         match error {
             kube::Error::Api(status) => match status.code {
                 // 410 means that the continue token of a paginated list has expired.

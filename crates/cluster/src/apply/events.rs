@@ -21,7 +21,7 @@ const EVENTS_PER_SECOND: u32 = 10;
 pub(super) struct QueuedEvent {
     pub(super) event: Event,
     /// If true, the Event is never merged into the series of an earlier Event.
-    pub(super) is_news: bool,
+    pub(super) is_distinct: bool,
 }
 
 /// Writes queued Events sequentially until the queue is closed.
@@ -33,14 +33,14 @@ pub(super) async fn publish_all(
 ) {
     let rate = TokenBucket::new(EVENTS_PER_SECOND);
     let common = Recorder::new(client.clone(), reporter.clone());
-    while let Some(QueuedEvent { event, is_news }) = queue.recv().await {
+    while let Some(QueuedEvent { event, is_distinct: is_news }) = queue.recv().await {
         // A recorder merges Events that differ only in their note, but only with Events that it wrote itself.
         let recorder = if is_news { &Recorder::new(client.clone(), reporter.clone()) } else { &common };
         rate.take().await;
         let about = &event.regarding;
         let object = format!("Event {} on {} {}/{}", event.reason, about.kind, event.namespace, about.name);
         let result = with_timeout(object, publish(recorder, &event)).await;
-        metrics.write("Event", result.as_ref().err().map_or("Ok", ApplyError::label));
+        metrics.count_write("Event", result.as_ref().err().map_or("Ok", ApplyError::label));
         if let Err(error) = result {
             tracing::warn!(%error, "failed to publish an Event; dropping it");
         }

@@ -17,13 +17,13 @@ fn api_of(client: &Client, namespace: &str) -> Api<api::EvictionHold> {
 }
 
 /// Returns how error messages refer to a hold.
-pub fn name_of(namespace: &str, name: &str) -> String {
+pub fn display_name(namespace: &str, name: &str) -> String {
     format!("EvictionHold {namespace}/{name}")
 }
 
 /// Creates an EvictionHold. Returns false if it already exists.
 pub async fn create(client: &Client, namespace: &str, spec: &HoldSpec) -> kube::Result<bool> {
-    match api_of(client, namespace).create(&PostParams::default(), &api::EvictionHold::of(spec)).await {
+    match api_of(client, namespace).create(&PostParams::default(), &api::EvictionHold::from_spec(spec)).await {
         Err(kube::Error::Api(status)) if status.code == 409 => Ok(false),
         result => result.map(|_| true),
     }

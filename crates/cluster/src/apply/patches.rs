@@ -32,7 +32,7 @@ pub(super) fn template_patch(
 }
 
 /// Builds a strategic merge patch that changes only Belay's entry in the list of responders.
-pub(super) fn response(eviction: &ObjectRef, report: &Report) -> serde_json::Value {
+pub(super) fn responder_patch(eviction: &ObjectRef, report: &Report) -> serde_json::Value {
     let mut ours = json!({ "name": lifecycle::RESPONDER, "message": report.message });
     let times = [
         ("heartbeatTime", report.heartbeat),

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::{FIELD_MANAGER, patch_params_for};
 use crate::project;
-use crate::watch::discovery::{Resources, Served};
+use crate::watch::discovery::{Resources, ServedKind};
 
 /// Returns the kind of KEDA's ScaledObject.
 pub fn scaled_object() -> GroupKind {
@@ -19,17 +19,17 @@ pub fn scaled_object() -> GroupKind {
 }
 
 /// Returns the API resource for a scaler kind, or `None` if the API server does not serve it.
-pub fn governor_kind(scaler_kind: ScalerKind, resources: &Resources) -> Option<Served> {
+pub fn scaler_resource(scaler_kind: ScalerKind, resources: &Resources) -> Option<ServedKind> {
     match scaler_kind {
-        ScalerKind::Deployment => Some(Served::built_in::<Deployment>()),
-        ScalerKind::HorizontalPodAutoscaler => Some(Served::built_in::<HorizontalPodAutoscaler>()),
-        ScalerKind::Rollout => resources.of(&project::rollout::kind()),
-        ScalerKind::ScaledObject => resources.of(&scaled_object()),
+        ScalerKind::Deployment => Some(ServedKind::built_in::<Deployment>()),
+        ScalerKind::HorizontalPodAutoscaler => Some(ServedKind::built_in::<HorizontalPodAutoscaler>()),
+        ScalerKind::Rollout => resources.get(&project::rollout::kind()),
+        ScalerKind::ScaledObject => resources.get(&scaled_object()),
     }
 }
 
 /// Returns how error messages refer to a scaler.
-pub fn governor_name(scaler_kind: ScalerKind, object: &ObjectRef) -> String {
+pub fn scaler_display_name(scaler_kind: ScalerKind, object: &ObjectRef) -> String {
     format!("{} {}/{}", scaler_kind.kind(), object.namespace, object.name)
 }
 
@@ -72,7 +72,7 @@ pub(super) fn record_patch(
     object: &ObjectRef,
     record: Option<&surge::SurgeRecord>,
 ) -> serde_json::Value {
-    let mut patch = guarded(object);
+    let mut patch = precondition_patch(object);
     patch["metadata"]["annotations"] = json!({ surge::SURGE_ANNOTATION: record.map(surge::render) });
     if !scaler_kind.is_autoscaler() {
         patch["metadata"]["labels"] = json!({ SURGE_LABEL: record.map(|record| RaisedField::Replicas.label(record)) });
@@ -82,7 +82,7 @@ pub(super) fn record_patch(
 
 /// Builds a merge patch for the workload label that copies its autoscaler's surge record.
 pub(super) fn copy_patch(workload: &ObjectRef, record: Option<&surge::SurgeRecord>) -> serde_json::Value {
-    let mut patch = guarded(workload);
+    let mut patch = precondition_patch(workload);
     patch["metadata"]["labels"] = json!({ SURGE_LABEL: record.map(|record| RaisedField::Minimum.label(record)) });
     patch
 }
@@ -94,6 +94,6 @@ pub(super) fn replicas_patch(workload: &ObjectRef, replicas: i32) -> serde_json:
 }
 
 /// Builds a merge patch that contains only the UID and resourceVersion preconditions.
-fn guarded(object: &ObjectRef) -> serde_json::Value {
+fn precondition_patch(object: &ObjectRef) -> serde_json::Value {
     json!({ "metadata": { "uid": object.uid, "resourceVersion": object.resource_version } })
 }

@@ -5,7 +5,7 @@ use jiff::Timestamp;
 
 use super::patches::pod_patch;
 use super::*;
-use crate::testing::{ApiServer, Asked, Reply};
+use crate::testing::{ApiServer, RecordedRequest, Reply};
 use belay_decide::action::Reference;
 use serde_json::json;
 use std::time::Duration;
@@ -48,17 +48,17 @@ fn written_hold(version: &str) -> Reply {
 }
 
 /// A leader's applier, connected to a fake API server with fixed replies.
-struct Stage {
+struct Fixture {
     api: ApiServer,
     applier: Arc<Applier>,
     leadership: Arc<Leadership>,
     metrics: Arc<Metrics>,
 }
 
-async fn stage<const N: usize>(answers: [(&'static str, Reply); N]) -> Stage {
+async fn stage<const N: usize>(answers: [(&'static str, Reply); N]) -> Fixture {
     let answers = BTreeMap::from(answers);
-    let api = ApiServer::start(move |asked: &Asked| {
-        answers.get(asked.what.as_str()).cloned().unwrap_or(Reply::Status(404, "there is no such thing"))
+    let api = ApiServer::start(move |asked: &RecordedRequest| {
+        answers.get(asked.method_and_path.as_str()).cloned().unwrap_or(Reply::Status(404, "there is no such thing"))
     })
     .await;
     let (applier, leadership, metrics) = crate::testing::leading_applier(
@@ -66,11 +66,11 @@ async fn stage<const N: usize>(answers: [(&'static str, Reply); N]) -> Stage {
         api.resources(&[("ci.example", "Runner"), ("ci.example", "Pool")]).await,
         Some("belay-controller-0"),
     );
-    Stage { api, applier, leadership, metrics }
+    Fixture { api, applier, leadership, metrics }
 }
 
-impl Stage {
-    async fn one(&self, action: Action) -> Result<(), ApplyError> {
+impl Fixture {
+    async fn perform_one(&self, action: Action) -> Result<(), ApplyError> {
         self.applier.perform(&[action]).await.1
     }
 
@@ -85,7 +85,7 @@ const EVICTION: &str = "PATCH /apis/lifecycle.k8s.io/v1alpha1/namespaces/ci/evic
 const NOTED: &str = "PATCH /apis/belay.dev/v1alpha1/namespaces/ci/evictionholds/w/status";
 
 #[tokio::test]
-async fn a_report_changes_ones_own_entry_alone_and_only_of_the_eviction_that_was_looked_at() {
+async fn response_patches_only_own_entry_with_preconditions() {
     let written = Reply::Json(json!({"kind": "Eviction", "apiVersion": "lifecycle.k8s.io/v1alpha1",
         "metadata": {"name": "e", "uid": "uid of e", "resourceVersion": "8"}, "spec": {"target": {}}}));
     let stage = stage([(EVICTION, written)]).await;
@@ -96,7 +96,7 @@ async fn a_report_changes_ones_own_entry_alone_and_only_of_the_eviction_that_was
     let (superseded, result) = stage.applier.perform(&[respond]).await;
     result.unwrap();
     assert_eq!(superseded, [Superseded { uid: "uid of e".into(), version: "7".into() }]);
-    let asked = stage.api.asked();
+    let asked = stage.api.take_requests();
     assert_eq!(asked[0].content_type, "application/strategic-merge-patch+json", "entries are merged by their names");
     let expected = json!({
         "metadata": {"uid": "uid of e", "resourceVersion": "7"},
@@ -108,17 +108,17 @@ async fn a_report_changes_ones_own_entry_alone_and_only_of_the_eviction_that_was
 }
 
 #[tokio::test]
-async fn a_request_is_noted_whatever_else_was_written_to_its_hold() {
+async fn last_requested_at_has_no_version_precondition() {
     let stage = stage([(NOTED, written_hold("9"))]).await;
     let at = Timestamp::from_second(1_796_047_200).unwrap();
-    stage.one(Action::NoteRequest { hold: object("w"), at }).await.unwrap();
+    stage.perform_one(Action::RecordRequest { hold: object("w"), at }).await.unwrap();
     let expected = json!({"metadata": {"uid": "uid of w"}, "status": {"lastRequestedAt": "2026-11-30T14:00:00Z"}});
-    assert_eq!(stage.api.asked()[0].body, expected);
+    assert_eq!(stage.api.take_requests()[0].body, expected);
     assert!(stage.counted("EvictionHoldStatus", "Ok"));
 }
 
 #[test]
-fn a_pods_patch_names_it_by_uid_and_version_and_each_map_that_changes() {
+fn pod_patch_has_preconditions_and_only_changed_maps() {
     let both = json!({"uid": "uid of w", "resourceVersion": "7"});
     let with = |more: serde_json::Value| {
         let mut meta = both.clone();
@@ -145,18 +145,18 @@ fn a_pods_patch_names_it_by_uid_and_version_and_each_map_that_changes() {
 }
 
 #[tokio::test]
-async fn a_pod_is_patched_in_one_write_that_tells_which_version_it_supersedes() {
+async fn pod_patch_is_one_write_and_returns_superseded_version() {
     let stage = stage([(POD, written("8"))]).await;
     let (superseded, result) = stage.applier.perform(&[patch_pod()]).await;
     result.unwrap();
     assert_eq!(superseded, [Superseded { uid: "uid of w".into(), version: "7".into() }]);
-    let expected = Asked {
-        what: POD.into(),
+    let expected = RecordedRequest {
+        method_and_path: POD.into(),
         query: BTreeMap::from([("fieldManager".into(), "belay".into())]),
         content_type: "application/merge-patch+json".into(),
         body: json!({"metadata": {"uid": "uid of w", "resourceVersion": "7", "labels": {"belay.dev/busy": "true"}}}),
     };
-    assert_eq!(stage.api.asked(), [expected]);
+    assert_eq!(stage.api.take_requests(), [expected]);
     assert!(stage.counted("Pod", "Ok"));
 
     let unchanged = self::stage([(POD, written("7"))]).await;
@@ -168,30 +168,30 @@ async fn a_pod_is_patched_in_one_write_that_tells_which_version_it_supersedes() 
 }
 
 #[tokio::test]
-async fn a_sequence_ends_at_its_first_write_that_fails_and_tells_what_came_before() {
+async fn sequence_stops_at_first_failure_and_reports_earlier_writes() {
     let stage = stage([(POD, written("8")), (HOLD, Reply::Status(500, "etcdserver: no leader"))]).await;
     let (superseded, result) = stage.applier.perform(&[patch_pod(), update_hold(), delete_owner("Runner", "r")]).await;
     let error = result.unwrap_err();
     assert_eq!((error.label(), error.is_benign()), ("Unreachable", false));
     assert_eq!(error.to_string(), "the API request for EvictionHold ci/w-busy failed: etcdserver: no leader");
     assert_eq!(superseded.len(), 1, "only the pod was written");
-    let asked: Vec<_> = stage.api.asked().into_iter().map(|asked| asked.what).collect();
+    let asked: Vec<_> = stage.api.take_requests().into_iter().map(|asked| asked.method_and_path).collect();
     assert_eq!(asked, [POD, HOLD]);
     assert!(stage.counted("Pod", "Ok") && stage.counted("EvictionHoldStatus", "Unreachable"));
 }
 
 #[tokio::test]
-async fn an_owner_is_deleted_by_its_uid_whatever_was_written_to_it() {
+async fn owner_deletion_has_only_uid_precondition() {
     let gone = Reply::Json(json!({"kind": "Status", "apiVersion": "v1", "status": "Success", "metadata": {}}));
     let stage = stage([(OWNER, gone)]).await;
-    stage.one(delete_owner("Runner", "r")).await.unwrap();
-    let asked = stage.api.asked();
-    assert_eq!((asked.len(), asked[0].what.as_str()), (1, OWNER), "in the version that is served");
+    stage.perform_one(delete_owner("Runner", "r")).await.unwrap();
+    let asked = stage.api.take_requests();
+    assert_eq!((asked.len(), asked[0].method_and_path.as_str()), (1, OWNER), "in the version that is served");
     assert_eq!(asked[0].body["preconditions"], json!({"uid": "uid of r"}));
 }
 
 #[tokio::test]
-async fn an_owner_that_is_gone_or_another_one_needs_no_deleting() {
+async fn deleting_missing_or_replaced_owner_succeeds() {
     let table = [
         (Reply::Status(404, "runners \"r\" not found"), "Gone"),
         (Reply::Status(409, "the UID in the precondition does not match"), "Conflict"),
@@ -206,17 +206,17 @@ async fn an_owner_that_is_gone_or_another_one_needs_no_deleting() {
 }
 
 #[tokio::test]
-async fn an_owner_that_cannot_be_deleted_is_told_by_name_and_reason() {
+async fn owner_deletion_error_includes_name_and_reason() {
     let stage = stage([(OWNER, Reply::Status(403, "runners \"r\" is forbidden"))]).await;
-    let error = stage.one(delete_owner("Runner", "r")).await.unwrap_err();
+    let error = stage.perform_one(delete_owner("Runner", "r")).await.unwrap_err();
     assert_eq!(error.label(), "Forbidden");
     let text =
         "missing permission for Runner.ci.example ci/r: runners \"r\" is forbidden; grant it in the chart's RBAC";
     assert_eq!(error.to_string(), text);
-    stage.api.asked();
+    stage.api.take_requests();
 
     for (kind, name) in [("Job", "j"), ("Pool", "p")] {
-        let error = stage.one(delete_owner(kind, name)).await.unwrap_err();
+        let error = stage.perform_one(delete_owner(kind, name)).await.unwrap_err();
         assert_eq!((error.label(), error.is_benign()), ("Refused", false));
         let text = format!(
             "the API server rejected the request for {kind}.ci.example ci/{name}: the API server does not serve this \
@@ -224,47 +224,47 @@ async fn an_owner_that_cannot_be_deleted_is_told_by_name_and_reason() {
         );
         assert_eq!(error.to_string(), text, "not served, or cluster-scoped");
     }
-    assert_eq!(stage.api.asked(), [], "no request is sent for these kinds");
+    assert_eq!(stage.api.take_requests(), [], "no request is sent for these kinds");
 }
 
 #[tokio::test]
-async fn who_does_not_lead_writes_nothing() {
+async fn follower_does_not_write() {
     let stage = stage([(POD, written("8"))]).await;
     for stop in [Leadership::lose, Leadership::expire] {
         stage.leadership.win();
         stop(&stage.leadership);
         for action in [patch_pod(), update_hold(), delete_owner("Runner", "r")] {
-            let error = stage.one(action).await.unwrap_err();
+            let error = stage.perform_one(action).await.unwrap_err();
             assert_eq!((error.label(), error.is_benign()), ("NotLeading", true));
         }
     }
-    assert_eq!(stage.api.asked(), []);
+    assert_eq!(stage.api.take_requests(), []);
 }
 
 #[tokio::test]
-async fn a_hold_is_written_and_deleted_as_it_was_seen() {
+async fn hold_update_and_delete_have_preconditions() {
     let delete = "DELETE /apis/belay.dev/v1alpha1/namespaces/ci/evictionholds/w-busy";
     let gone = Reply::Json(json!({"kind": "Status", "apiVersion": "v1", "status": "Success", "metadata": {}}));
     let stage = stage([(HOLD, written_hold("8")), (delete, gone)]).await;
-    stage.one(update_hold()).await.unwrap();
-    stage.one(Action::DeleteHold { hold: object("w-busy") }).await.unwrap();
-    let asked = stage.api.asked();
-    assert_eq!(asked[0].what, HOLD);
+    stage.perform_one(update_hold()).await.unwrap();
+    stage.perform_one(Action::DeleteHold { hold: object("w-busy") }).await.unwrap();
+    let asked = stage.api.take_requests();
+    assert_eq!(asked[0].method_and_path, HOLD);
     assert_eq!(asked[0].body["metadata"], json!({"uid": "uid of w-busy", "resourceVersion": "7"}));
     assert_eq!(
         (&asked[0].body["status"]["phase"], &asked[0].body["status"]["releasedAt"]),
         (&json!("Active"), &json!(null))
     );
     let expected = json!({"uid": "uid of w-busy", "resourceVersion": "7"});
-    assert_eq!((asked[1].what.as_str(), &asked[1].body["preconditions"]), (delete, &expected));
+    assert_eq!((asked[1].method_and_path.as_str(), &asked[1].body["preconditions"]), (delete, &expected));
 }
 
 #[tokio::test]
-async fn an_event_names_its_field_and_holds_nothing_up() {
+async fn event_has_field_path_and_does_not_block_writes() {
     let event = Action::Event(Event {
         namespace: "ci".into(),
         regarding: Reference::pod("w", "uid of w"),
-        related: Some(Reference::pod_mark("w", "uid of w", &Key::label("belay.dev/busy"))),
+        related: Some(Reference::pod_metadata_key("w", "uid of w", &Key::label("belay.dev/busy"))),
         warning: true,
         reason: "HintConflict",
         action: "Yield",
@@ -276,12 +276,12 @@ async fn an_event_names_its_field_and_holds_nothing_up() {
     let mut asked = Vec::new();
     let both = async {
         while asked.len() < 2 {
-            asked.append(&mut stage.api.asked());
+            asked.append(&mut stage.api.take_requests());
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
     tokio::time::timeout(Duration::from_secs(20), both).await.expect("the Event is not written");
-    let written = asked.iter().find(|asked| asked.what == posted).expect("an Event");
+    let written = asked.iter().find(|asked| asked.method_and_path == posted).expect("an Event");
     let body = &written.body;
     assert_eq!(
         (&body["type"], &body["reason"], &body["action"]),
@@ -304,7 +304,7 @@ async fn an_event_names_its_field_and_holds_nothing_up() {
 }
 
 #[test]
-fn what_an_api_server_answers_is_told_apart() {
+fn api_errors_are_classified() {
     let table = [
         (409, "the object has been modified", "Conflict"),
         (410, "the provided continue parameter is too old", "Conflict"),
@@ -323,7 +323,7 @@ fn what_an_api_server_answers_is_told_apart() {
         let status = json!({"kind": "Status", "apiVersion": "v1", "status": "Failure", "code": code, "message": message,
             "reason": "", "metadata": {}});
         let status = serde_json::from_value(status).unwrap();
-        let error = ApplyError::of(kube::Error::Api(status), "Pod ci/w".into());
+        let error = ApplyError::from_kube(kube::Error::Api(status), "Pod ci/w".into());
         assert_eq!(error.label(), expected, "{code} {message}");
         assert!(error.to_string().contains("Pod ci/w"), "{error}");
     }

@@ -17,22 +17,22 @@ use parking_lot::{RwLock, RwLockWriteGuard};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use super::AT_ONCE;
+use super::LIST_BATCH_SIZE;
 use crate::clock::Clock;
 use crate::project::cost::{PlannedNodes, Pool, ReplicationController};
 use crate::watch::{Health, Sink, synced};
 
 /// Delay that batches related changes into one ranking. Shorter than the time the scheduler needs to bind the next pod.
-const GATHER: Duration = Duration::from_millis(100);
+const DEBOUNCE: Duration = Duration::from_millis(100);
 
 /// The deletion cost cache. Cheap to clone.
 #[derive(Clone)]
-pub struct Costs {
+pub struct DeletionCostCache {
     cluster: Arc<RwLock<Cluster>>,
     changed: Arc<Notify>,
 }
 
-impl Costs {
+impl DeletionCostCache {
     pub fn new(cluster: Cluster) -> Self {
         Self { cluster: Arc::new(RwLock::new(cluster)), changed: Arc::default() }
     }
@@ -51,7 +51,7 @@ impl Costs {
     fn write_each<V>(&self, all: Vec<V>, change: impl Fn(&mut Cluster, V)) {
         let mut cluster = self.cluster.write();
         for (at, one) in all.into_iter().enumerate() {
-            if at % AT_ONCE == 0 {
+            if at % LIST_BATCH_SIZE == 0 {
                 RwLockWriteGuard::bump(&mut cluster);
             }
             change(&mut cluster, one);
@@ -85,7 +85,7 @@ impl Costs {
             let next = self.read(|cluster| cluster.next_reconcile(now));
             let pause = Duration::try_from(next.duration_since(now)).unwrap_or_default();
             tokio::select! {
-                () = self.changed() => tokio::time::sleep(GATHER).await,
+                () = self.changed() => tokio::time::sleep(DEBOUNCE).await,
                 () = tokio::time::sleep(pause) => {}
                 () = stop.cancelled() => return,
             }
@@ -100,7 +100,7 @@ impl Costs {
 
 /// A sink that feeds one kind of object into the cache. Discards the objects if there is no cache.
 #[derive(Clone)]
-pub struct CostSink(pub Option<Costs>);
+pub struct CostSink(pub Option<DeletionCostCache>);
 
 /// A kind of object that can be stored in the cache.
 trait Cached: Sized {
@@ -145,7 +145,7 @@ impl Sink<KnownPod> for CostSink {
     fn replace(&mut self, mut pods: Vec<KnownPod>) {
         let Some(costs) = &self.0 else { return };
         let listed: HashSet<_> = pods.iter().map(|known| (&known.pod.namespace, &known.pod.name)).collect();
-        let pages = (0..).map_while(|page| costs.read(|cluster| cluster.pod_names(page, AT_ONCE)));
+        let pages = (0..).map_while(|page| costs.read(|cluster| cluster.pod_names(page, LIST_BATCH_SIZE)));
         let gone = pages.flatten().filter(|(namespace, name)| !listed.contains(&(namespace, name))).collect();
         costs.write_each(gone, |cluster, (namespace, name): PodName| cluster.remove_pod(&namespace, &name));
         // If a pod is listed twice, the last entry wins, even if it equals the cached pod.
@@ -294,7 +294,7 @@ impl Cached for Pool {
     }
 
     fn put(self, cluster: &mut Cluster, _now: Timestamp) {
-        cluster.put_pool(&self.name, self.is_still);
+        cluster.put_pool(&self.name, self.never_consolidates);
     }
 
     fn take(self, cluster: &mut Cluster) {
@@ -332,9 +332,9 @@ impl Cached for Option<PlannedNodes> {
 }
 
 /// A sink that feeds two caches from one watch. Each object can go to either cache, both or neither.
-pub struct Pair<A, B>(pub A, pub B);
+pub struct TeeSink<A, B>(pub A, pub B);
 
-impl<VA, VB, A: Sink<VA>, B: Sink<VB>> Sink<(Option<VA>, Option<VB>)> for Pair<A, B> {
+impl<VA, VB, A: Sink<VA>, B: Sink<VB>> Sink<(Option<VA>, Option<VB>)> for TeeSink<A, B> {
     fn replace(&mut self, objects: Vec<(Option<VA>, Option<VB>)>) {
         let (mut first, mut second) = (Vec::new(), Vec::new());
         for (one, other) in objects {

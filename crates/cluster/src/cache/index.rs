@@ -30,23 +30,23 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use parking_lot::RwLock;
 
 pub use self::autoscalers::AutoscalerSink;
-pub use self::busy::{BusyFacts, BusyPodSink, Governed, LinkedSink, OwnerSink, hold_of};
+pub use self::busy::{BusyFacts, BusyPodSink, GovernedPod, LinkedSink, OwnerSink, find_hold};
 pub use self::dirty::{Dirty, PodKey, WorkloadKey};
-pub use self::eviction_requests::Requested;
-pub use self::namespaces::{IGNORED, IgnoredNamespace, is_ignored};
-pub use self::nodes::SeenNode;
+pub use self::eviction_requests::PodEvictions;
+pub use self::namespaces::{IGNORE_SELECTOR, IgnoredNamespace, is_ignored};
+pub use self::nodes::ObservedNode;
 pub use self::sinks::IndexSink;
-pub use self::workloads::{PolicyState, Selected, Target, workload_named_in};
+pub use self::workloads::{PolicyState, SelectedWorkload, Target, derive_workload_name};
 
 use crate::project::StatefulSet;
 use belay_api as api;
 
 /// Objects by namespace and name. Supports lookup by borrowed strings.
-type Named<V, K = Box<str>> = HashMap<K, HashMap<K, V>>;
+type NamespacedMap<V, K = Box<str>> = HashMap<K, HashMap<K, V>>;
 
 /// Pods, by far the most numerous objects. Keys share the pods' names, and values are boxed because half of a map's
 /// slots are empty.
-type Pods = Named<Box<PodView>, Arc<str>>;
+type Pods = NamespacedMap<Box<PodView>, Arc<str>>;
 
 /// A cached HandoverPolicy and its target.
 #[derive(Clone, Debug)]
@@ -66,16 +66,16 @@ pub struct Policy {
 struct State {
     pods: Pods,
     /// Pod names by the UID of their ReplicaSet, which is in the same namespace.
-    pods_of: HashMap<Arc<str>, BTreeSet<Arc<str>>>,
+    pods_by_set: HashMap<Arc<str>, BTreeSet<Arc<str>>>,
     /// ReplicaSet UIDs of the pods on each node, with one entry per pod.
-    sets_on: HashMap<Arc<str>, Vec<Arc<str>>>,
-    replica_sets: Named<ReplicaSetView>,
+    sets_by_node: HashMap<Arc<str>, Vec<Arc<str>>>,
+    replica_sets: NamespacedMap<ReplicaSetView>,
     /// Names of ReplicaSets by the UID of their Deployment.
-    sets_of: HashMap<Box<str>, BTreeSet<Box<str>>>,
+    sets_by_deployment: HashMap<Box<str>, BTreeSet<Box<str>>>,
     /// UID of the Deployment (and its namespace) by the UID of the ReplicaSet.
     set_owner: HashMap<Arc<str>, Box<str>>,
     /// Also contains Argo Rollouts, under their qualified names.
-    deployments: Named<DeploymentView>,
+    deployments: NamespacedMap<DeploymentView>,
     /// Name of a Deployment by its UID.
     deployment_names: HashMap<Box<str>, WorkloadKey>,
     autoscalers: autoscalers::Autoscalers,
@@ -86,17 +86,17 @@ struct State {
     /// Nodes that are being removed, or may be removed soon.
     node_removals: HashMap<Arc<str>, NodeRemoval>,
     /// The PersistentVolumeClaims that only one node can mount.
-    exclusive_claims: Named<()>,
+    exclusive_claims: NamespacedMap<()>,
     /// The StatefulSets that are opted in.
-    stateful_sets: Named<StatefulSet>,
+    stateful_sets: NamespacedMap<StatefulSet>,
     /// Namespaces that opted out.
-    ignored: HashSet<Box<str>>,
-    policies: Named<Policy>,
-    holds: Named<HoldView>,
+    ignored_namespaces: HashSet<Box<str>>,
+    policies: NamespacedMap<Policy>,
+    holds: NamespacedMap<HoldView>,
     /// Names of handover holds by workload.
-    holds_of: HashMap<WorkloadKey, BTreeSet<Box<str>>>,
+    holds_by_workload: HashMap<WorkloadKey, BTreeSet<Box<str>>>,
     /// The objects that busy rules read.
-    busy: busy::Busy,
+    busy: busy::BusyIndex,
     /// Evictions requested through EvictionRequests.
     requests: eviction_requests::Requests,
 }
@@ -119,12 +119,12 @@ impl Index {
 
     /// Sets the Deployment of Belay's controller.
     #[must_use]
-    pub fn controlled_by(self, controller: WorkloadKey) -> Self {
+    pub fn with_controller(self, controller: WorkloadKey) -> Self {
         Self { controller: Some(Arc::new(controller)), ..self }
     }
 
     /// Creates an empty cache that tracks changes. The caller must drain the [`Dirty`] set, or changes accumulate.
-    pub fn following(rules: Vec<Rule>) -> (Self, Dirty) {
+    pub fn with_dirty_tracking(rules: Vec<Rule>) -> (Self, Dirty) {
         let dirty = Dirty::default();
         (Self { dirty: Some(dirty.clone()), ..Self::new(rules) }, dirty)
     }
@@ -137,10 +137,10 @@ impl Index {
         // Exhaustive destructuring, so that a new field cannot be missed.
         let State {
             pods,
-            pods_of,
-            sets_on,
+            pods_by_set: pods_of,
+            sets_by_node: sets_on,
             replica_sets,
-            sets_of,
+            sets_by_deployment: sets_of,
             set_owner,
             deployments,
             deployment_names,
@@ -150,10 +150,10 @@ impl Index {
             node_removals,
             exclusive_claims,
             stateful_sets,
-            ignored,
+            ignored_namespaces: ignored,
             policies,
             holds,
-            holds_of,
+            holds_by_workload: holds_of,
             busy,
             requests,
         } = &*self.state.read();
@@ -180,11 +180,15 @@ impl Index {
     }
 }
 
-fn get<'a, V, K: Borrow<str> + Eq + Hash>(named: &'a Named<V, K>, namespace: &str, name: &str) -> Option<&'a V> {
+fn get<'a, V, K: Borrow<str> + Eq + Hash>(
+    named: &'a NamespacedMap<V, K>,
+    namespace: &str,
+    name: &str,
+) -> Option<&'a V> {
     named.get(namespace)?.get(name)
 }
 
-fn insert<V>(named: &mut Named<V>, namespace: &str, name: &str, value: V) -> Option<V> {
+fn insert<V>(named: &mut NamespacedMap<V>, namespace: &str, name: &str, value: V) -> Option<V> {
     if let Some(inside) = named.get_mut(namespace) {
         return inside.insert(name.into(), value);
     }
@@ -192,7 +196,7 @@ fn insert<V>(named: &mut Named<V>, namespace: &str, name: &str, value: V) -> Opt
 }
 
 /// Removes a value from a key's set, and removes the set if it becomes empty.
-fn forget<K, L, V, Q>(sets: &mut HashMap<K, BTreeSet<V>>, key: &L, value: &Q)
+fn remove_from_set<K, L, V, Q>(sets: &mut HashMap<K, BTreeSet<V>>, key: &L, value: &Q)
 where
     K: Borrow<L> + Eq + Hash,
     L: Eq + Hash + ?Sized,
@@ -207,7 +211,7 @@ where
     }
 }
 
-fn remove<V, K: Borrow<str> + Eq + Hash>(named: &mut Named<V, K>, namespace: &str, name: &str) -> Option<V> {
+fn remove<V, K: Borrow<str> + Eq + Hash>(named: &mut NamespacedMap<V, K>, namespace: &str, name: &str) -> Option<V> {
     let inside = named.get_mut(namespace)?;
     let removed = inside.remove(name);
     if inside.is_empty() {

@@ -18,31 +18,31 @@ pub use self::entry::Entry;
 use crate::watch::Sink;
 
 /// Garbage collection starts when the pool exceeds twice the last count of used strings by this number.
-const UNUSED: usize = 256;
+const GC_SLACK: usize = 256;
 
 /// The planner's cache. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Objects {
     kinds: Arc<Mutex<BTreeMap<Kind, BTreeSet<Entry>>>>,
-    common: Arc<Mutex<Common>>,
+    common: Arc<Mutex<JsonPool>>,
     /// Counts changes to the data that the planner reads.
     changes: watch::Sender<u64>,
 }
 
 /// A pool of the JSON strings that pods share.
 #[derive(Debug, Default)]
-struct Common {
+struct JsonPool {
     texts: HashSet<Arc<str>>,
     /// Number of strings in use at the last garbage collection.
     used: usize,
 }
 
-impl Common {
-    fn share(&mut self, text: &str) -> Arc<str> {
+impl JsonPool {
+    fn intern(&mut self, text: &str) -> Arc<str> {
         if let Some(known) = self.texts.get(text) {
             return Arc::clone(known);
         }
-        if self.texts.len() >= self.used * 2 + UNUSED {
+        if self.texts.len() >= self.used * 2 + GC_SLACK {
             self.texts.retain(|text| Arc::strong_count(text) > 1);
             self.used = self.texts.len();
         }
@@ -60,7 +60,7 @@ impl Objects {
 
     /// Converts an object to its cached form.
     pub fn entry(&self, object: Object) -> Entry {
-        Entry::of(object, |text| self.common.lock().share(text))
+        Entry::new(object, |text| self.common.lock().intern(text))
     }
 
     /// Returns a sink for objects of one kind.
@@ -73,7 +73,7 @@ impl Objects {
         self.kinds.lock().values().flatten().cloned().collect()
     }
 
-    pub fn of(&self, kind: Kind) -> Vec<Entry> {
+    pub fn of_kind(&self, kind: Kind) -> Vec<Entry> {
         self.kinds.lock().get(&kind).into_iter().flatten().cloned().collect()
     }
 

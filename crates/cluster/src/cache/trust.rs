@@ -24,19 +24,19 @@ use belay_api::config::{CertsMode, Config};
 /// The observed CA Secret and CA bundles. Cheap to clone.
 #[derive(Clone)]
 pub struct Trust {
-    sight: WatchState,
+    state: WatchState,
     health: Vec<Health>,
 }
 
 /// The state that the watches write and `Trust` reads.
 #[derive(Clone)]
 struct WatchState {
-    seen: Arc<RwLock<Seen>>,
+    observed: Arc<RwLock<ObservedCerts>>,
     changed: watch::Sender<()>,
 }
 
 #[derive(Default)]
-struct Seen {
+struct ObservedCerts {
     secret: Option<Result<CaSecret, String>>,
     validating: Vec<LiveCaBundle>,
     mutating: Vec<LiveCaBundle>,
@@ -46,7 +46,7 @@ impl Trust {
     /// Starts the watches.
     pub fn watch(watches: &Watches, namespace: &str, config: &Config) -> Self {
         let (seen, changed) = (Arc::default(), watch::Sender::new(()));
-        let sight = WatchState { seen, changed };
+        let sight = WatchState { observed: seen, changed };
         let client = &watches.client;
         let by_name = |name: &str| watcher::Config::default().fields(&format!("metadata.name={name}"));
         let names = &config.webhook_configurations;
@@ -65,46 +65,46 @@ impl Trust {
                 Api::<ValidatingWebhookConfiguration>::all(client.clone()),
                 by_name(&names.validating),
                 |config| Some(validating_bundles(config)),
-                BundleSink { sight: sight.clone(), kind: ConfigKind::Validating },
+                BundleSink { state: sight.clone(), kind: ConfigKind::Validating },
             ),
             watches.start(
                 "MutatingWebhookConfiguration",
                 Api::<MutatingWebhookConfiguration>::all(client.clone()),
                 by_name(&names.mutating),
                 |config| Some(mutating_bundles(config)),
-                BundleSink { sight: sight.clone(), kind: ConfigKind::Mutating },
+                BundleSink { state: sight.clone(), kind: ConfigKind::Mutating },
             ),
         ];
-        Self { sight, health: secret.into_iter().chain(configurations).collect() }
+        Self { state: sight, health: secret.into_iter().chain(configurations).collect() }
     }
 
     /// Creates a cache that contains only these CA bundles.
     #[cfg(any(test, feature = "testing"))]
     pub fn with_bundles(live: Vec<LiveCaBundle>) -> Self {
-        let seen = Arc::new(RwLock::new(Seen { validating: live, ..Seen::default() }));
-        Self { sight: WatchState { seen, changed: watch::Sender::new(()) }, health: Vec::new() }
+        let seen = Arc::new(RwLock::new(ObservedCerts { validating: live, ..ObservedCerts::default() }));
+        Self { state: WatchState { observed: seen, changed: watch::Sender::new(()) }, health: Vec::new() }
     }
 
     /// Simulates a change of the Secret.
     #[cfg(any(test, feature = "testing"))]
     pub fn set_secret(&self, secret: Option<Result<CaSecret, String>>) {
-        self.sight.change(|seen| seen.secret = secret);
+        self.state.change(|seen| seen.secret = secret);
     }
 
     /// Simulates a change of the CA bundles.
     #[cfg(any(test, feature = "testing"))]
     pub fn set_bundles(&self, live: Vec<LiveCaBundle>) {
-        self.sight.change(|seen| seen.validating = live);
+        self.state.change(|seen| seen.validating = live);
     }
 
     /// Returns the parsed Secret or the reason why it is invalid. Returns `None` if it does not exist.
     pub fn secret(&self) -> Option<Result<CaSecret, String>> {
-        self.sight.seen.read().secret.clone()
+        self.state.observed.read().secret.clone()
     }
 
     /// Returns the CA bundle of each entry in Belay's webhook configurations.
-    pub fn live(&self) -> Vec<LiveCaBundle> {
-        let seen = self.sight.seen.read();
+    pub fn live_bundles(&self) -> Vec<LiveCaBundle> {
+        let seen = self.state.observed.read();
         seen.validating.iter().chain(&seen.mutating).cloned().collect()
     }
 
@@ -115,13 +115,13 @@ impl Trust {
 
     /// Subscribes to changes.
     pub fn changes(&self) -> watch::Receiver<()> {
-        self.sight.changed.subscribe()
+        self.state.changed.subscribe()
     }
 }
 
 impl WatchState {
-    fn change(&self, change: impl FnOnce(&mut Seen)) {
-        change(&mut self.seen.write());
+    fn change(&self, change: impl FnOnce(&mut ObservedCerts)) {
+        change(&mut self.observed.write());
         self.changed.send_replace(());
     }
 }
@@ -138,19 +138,20 @@ pub fn parse_secret(secret: &Secret) -> Result<CaSecret, String> {
 /// Returns the CA bundle of each webhook in the configuration.
 pub fn validating_bundles(config: &ValidatingWebhookConfiguration) -> Vec<LiveCaBundle> {
     let trusts = |webhook: &ValidatingWebhook| {
-        live(ConfigKind::Validating, &config.metadata, &webhook.name, &webhook.client_config)
+        live_bundle(ConfigKind::Validating, &config.metadata, &webhook.name, &webhook.client_config)
     };
     config.webhooks.iter().flatten().map(trusts).collect()
 }
 
 /// Returns the CA bundle of each webhook in the configuration.
 pub fn mutating_bundles(config: &MutatingWebhookConfiguration) -> Vec<LiveCaBundle> {
-    let trusts =
-        |webhook: &MutatingWebhook| live(ConfigKind::Mutating, &config.metadata, &webhook.name, &webhook.client_config);
+    let trusts = |webhook: &MutatingWebhook| {
+        live_bundle(ConfigKind::Mutating, &config.metadata, &webhook.name, &webhook.client_config)
+    };
     config.webhooks.iter().flatten().map(trusts).collect()
 }
 
-fn live(kind: ConfigKind, config: &ObjectMeta, webhook: &str, client: &WebhookClientConfig) -> LiveCaBundle {
+fn live_bundle(kind: ConfigKind, config: &ObjectMeta, webhook: &str, client: &WebhookClientConfig) -> LiveCaBundle {
     LiveCaBundle {
         entry: Entry { kind, config: config.name.clone().unwrap_or_default(), webhook: webhook.to_owned() },
         ca_bundle: client.ca_bundle.as_ref().map(|bundle| bundle.0.clone()).unwrap_or_default(),
@@ -174,13 +175,13 @@ impl Sink<Result<CaSecret, String>> for SecretSink {
 }
 
 struct BundleSink {
-    sight: WatchState,
+    state: WatchState,
     kind: ConfigKind,
 }
 
 impl BundleSink {
     fn set(&self, bundles: Vec<LiveCaBundle>) {
-        self.sight.change(|seen| match self.kind {
+        self.state.change(|seen| match self.kind {
             ConfigKind::Validating => seen.validating = bundles,
             ConfigKind::Mutating => seen.mutating = bundles,
         });

@@ -29,8 +29,7 @@ fn messages_of_version_0_1_0_are_understood() {
         (HoldPhase::Released, "replacement web-2 is available; its node has stayed", (None, Some(at(1)))),
         (HoldPhase::Active, "replacement web-2 is starting", (None, None)),
     ] {
-        let stored =
-            EvictionHoldStatus { phase: Some(phase), message: Some(message.to_owned()), ..Default::default() };
+        let stored = EvictionHoldStatus { phase: Some(phase), message: Some(message.to_owned()), ..Default::default() };
         assert_eq!(read(&stored), expected, "{message}");
     }
 }

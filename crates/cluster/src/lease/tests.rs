@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn a_lease_is_taken_only_when_it_is_free_or_was_seen_unchanged_for_its_duration() {
+fn lease_is_acquired_only_if_free_or_expired() {
     let seconds = Duration::from_secs;
     let table = [
         ("ours", "me", 15, 0, LeaseAction::Renew),
@@ -11,36 +11,37 @@ fn a_lease_is_taken_only_when_it_is_free_or_was_seen_unchanged_for_its_duration(
         ("another's, seen unchanged for its duration", "other", 15, 15, LeaseAction::Acquire),
     ];
     for (name, holder, duration, unchanged, expected) in table {
-        let seen = Seen { holder: holder.into(), duration: seconds(duration), unchanged_for: seconds(unchanged) };
+        let seen =
+            ObservedLease { holder: holder.into(), duration: seconds(duration), unchanged_for: seconds(unchanged) };
         assert_eq!(decide(&seen, "me"), expected, "{name}");
     }
 }
 
 #[test]
-fn a_leader_that_cannot_renew_stops_by_itself() {
+fn leadership_ends_at_renew_deadline() {
     let leadership = Leadership::default();
     assert!(!leadership.is_leader());
     let now = Instant::now();
-    leadership.lead(now, Duration::from_mins(1));
+    leadership.extend(now, Duration::from_mins(1));
     assert!(leadership.is_leader());
-    leadership.lead(now, Duration::ZERO);
+    leadership.extend(now, Duration::ZERO);
     assert!(!leadership.is_leader(), "the renew deadline has passed");
-    leadership.lead(now, Duration::from_mins(1));
-    leadership.follow();
+    leadership.extend(now, Duration::from_mins(1));
+    leadership.step_down();
     assert!(!leadership.is_leader());
 }
 
 #[test]
-fn a_lead_that_ran_out_is_told_when_it_is_lost_and_when_it_is_taken_again() {
+fn lapsed_leadership_notifies_on_loss_and_reacquisition() {
     let leadership = Leadership::default();
     let mut changes = leadership.changes();
     let now = Instant::now();
-    leadership.lead(now, Duration::ZERO);
+    leadership.extend(now, Duration::ZERO);
     assert!(changes.has_changed().unwrap() && *changes.borrow_and_update(), "taken");
-    leadership.lead(now, Duration::from_mins(1));
+    leadership.extend(now, Duration::from_mins(1));
     assert!(changes.has_changed().unwrap() && *changes.borrow_and_update(), "ran out, and taken again");
-    leadership.lead(now, Duration::ZERO);
+    leadership.extend(now, Duration::ZERO);
     assert!(!changes.has_changed().unwrap(), "renewed in time");
-    assert!(leadership.follow() && !*changes.borrow_and_update(), "ran out");
-    assert!(!leadership.follow() && !changes.has_changed().unwrap(), "already notified");
+    assert!(leadership.step_down() && !*changes.borrow_and_update(), "ran out");
+    assert!(!leadership.step_down() && !changes.has_changed().unwrap(), "already notified");
 }

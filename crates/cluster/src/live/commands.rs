@@ -23,7 +23,7 @@ pub fn read<T: DeserializeOwned>(object: &DynamicObject) -> kube::Result<T> {
 }
 
 /// Returns the state that the plan records, without Nodes and NodeClaims.
-pub fn recorded(plan: Option<&ConsolidationPlan>) -> ObservedState {
+pub fn recorded_state(plan: Option<&ConsolidationPlan>) -> ObservedState {
     let execution = plan.and_then(|plan| plan.status.execution.clone()).map(Into::into);
     ObservedState { plan: plan.map(|plan| object_ref(&plan.metadata)), execution, ..ObservedState::default() }
 }
@@ -47,7 +47,7 @@ pub fn claim_view(claim: &objects::NodeClaim) -> NodeClaimView {
         object: ObjectRef { namespace: String::new(), name, uid, resource_version },
         provider_id: claim.status.provider_id.clone(),
         is_deleting: claim.metadata.deletion_timestamp.is_some(),
-        is_initialized: Condition::true_one(&claim.status.conditions, "Initialized").is_some(),
+        is_initialized: Condition::find_true(&claim.status.conditions, "Initialized").is_some(),
         is_replacement: claim.metadata.label(REPLACEMENT).is_some(),
     }
 }

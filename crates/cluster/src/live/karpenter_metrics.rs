@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use belay_simulate::KarpenterMetrics;
-use belay_snapshot::karpenter_metrics::{NONE, Samples};
+use belay_snapshot::karpenter_metrics::{NO_METRICS, Samples};
 use futures::{AsyncBufReadExt as _, AsyncReadExt as _};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
@@ -13,7 +13,7 @@ use kube::{Api, Client, ResourceExt as _};
 use crate::client::describe;
 
 /// The pod label and port name that Karpenter's chart uses.
-const PODS: &str = "app.kubernetes.io/name=karpenter";
+const POD_SELECTOR: &str = "app.kubernetes.io/name=karpenter";
 const PORT: &str = "http-metrics";
 
 /// The namespaces that Karpenter's documentation uses. They take precedence, because any user can label a pod.
@@ -23,12 +23,12 @@ const USUAL_NAMESPACES: [&str; 2] = ["kube-system", "karpenter"];
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum response size. Karpenter reports several lines of about 500 bytes for each pod in the cluster.
-const LONGEST_ANSWER: u64 = 512 << 20;
+const MAX_RESPONSE_BYTES: u64 = 512 << 20;
 
 /// Scrapes and merges the metrics of all Karpenter replicas, because only the leader reports most of them. Returns
 /// `None` if there are no Karpenter pods.
 pub async fn scrape(client: &Client) -> Result<Option<KarpenterMetrics>, String> {
-    let running = ListParams::default().labels(PODS).fields("status.phase=Running");
+    let running = ListParams::default().labels(POD_SELECTOR).fields("status.phase=Running");
     let pods = Api::<Pod>::all(client.clone()).list(&running).await.map_err(|error| describe(&error))?;
     let mut replicas: BTreeMap<String, Vec<(String, i32)>> = BTreeMap::new();
     for pod in pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none()) {
@@ -45,7 +45,7 @@ pub async fn scrape(client: &Client) -> Result<Option<KarpenterMetrics>, String>
     if usual.is_none() && replicas.len() > 1 {
         let namespaces: Vec<String> = replicas.into_keys().collect();
         return Err(format!(
-            "cannot identify Karpenter: pods in multiple namespaces have the label {PODS}: {}",
+            "cannot identify Karpenter: pods in multiple namespaces have the label {POD_SELECTOR}: {}",
             namespaces.join(", ")
         ));
     }
@@ -54,23 +54,22 @@ pub async fn scrape(client: &Client) -> Result<Option<KarpenterMetrics>, String>
     for (pod, port) in replicas {
         let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}:{port}/proxy/metrics");
         let answer = tokio::time::timeout(SCRAPE_TIMEOUT, read(client, &path, &mut samples)).await;
-        let answer =
-            answer.unwrap_or_else(|_| Err(format!("scraping port {port} timed out after {SCRAPE_TIMEOUT:?}")));
+        let answer = answer.unwrap_or_else(|_| Err(format!("scraping port {port} timed out after {SCRAPE_TIMEOUT:?}")));
         answer.map_err(|problem| format!("pod {namespace}/{pod}: {problem}"))?;
     }
-    samples.finish().map(Some).ok_or_else(|| format!("response from the pods in namespace {namespace}: {NONE}"))
+    samples.finish().map(Some).ok_or_else(|| format!("response from the pods in namespace {namespace}: {NO_METRICS}"))
 }
 
 async fn read(client: &Client, path: &str, samples: &mut Samples) -> Result<(), String> {
     let request = http::Request::get(path).body(Vec::new()).map_err(|error| error.to_string())?;
     let answer = client.request_stream(request).await.map_err(|error| describe(&error))?;
-    let mut answer = std::pin::pin!(answer.take(LONGEST_ANSWER));
+    let mut answer = std::pin::pin!(answer.take(MAX_RESPONSE_BYTES));
     let mut line = Vec::new();
     while answer.read_until(b'\n', &mut line).await.map_err(|error| format!("incomplete response: {error}"))? > 0 {
         if answer.limit() == 0 {
-            return Err(format!("the response exceeds the limit of {} MiB", LONGEST_ANSWER >> 20));
+            return Err(format!("the response exceeds the limit of {} MiB", MAX_RESPONSE_BYTES >> 20));
         }
-        samples.take(&line)?;
+        samples.add_line(&line)?;
         line.clear();
     }
     Ok(())

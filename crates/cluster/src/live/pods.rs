@@ -26,10 +26,10 @@ use crate::watch::subset::PodSubset;
 /// server fails open.
 pub const READ_TIMEOUT: Duration = Duration::from_millis(800);
 
-const TOO_LATE: &str = "the API server did not respond in time";
+const TIMEOUT_MESSAGE: &str = "the API server did not respond in time";
 
 /// Maximum number of linked pods to read. One is enough to make a pod busy, and the response must be fast.
-const MOST_LINKED: u32 = 50;
+const MAX_LINKED_PODS: u32 = 50;
 
 /// A field selector that skips finished pods, which do not affect the state and can accumulate without limit.
 const UNFINISHED: &str = "status.phase!=Succeeded,status.phase!=Failed";
@@ -52,9 +52,9 @@ pub struct LiveFacts {
 
 impl LiveFacts {
     /// Returns the inputs for evaluating the pod's state.
-    pub fn seen(&self, rule: &Rule) -> StateInputs<'_> {
+    pub fn state_inputs(&self, rule: &Rule) -> StateInputs<'_> {
         let owner = match (&rule.spec.owner, &self.owner) {
-            (None, _) => OwnerLookup::NotAsked,
+            (None, _) => OwnerLookup::NotConfigured,
             (Some(_), None) => OwnerLookup::Missing,
             (Some(_), Some(owner)) => OwnerLookup::Owner(owner),
         };
@@ -69,14 +69,14 @@ impl LiveReader {
 
     /// Returns a reader whose timeout is reduced by the time that the request has already waited.
     #[must_use]
-    pub fn after(&self, waited: Duration) -> Self {
+    pub fn with_elapsed(&self, waited: Duration) -> Self {
         Self { timeout: self.timeout.saturating_sub(waited), ..self.clone() }
     }
 
     /// Returns a reader whose timeout is longer than any test, so that tests do not depend on timing.
     #[cfg(any(test, feature = "testing"))]
     #[must_use]
-    pub fn patient(self) -> Self {
+    pub fn with_long_timeout(self) -> Self {
         Self { timeout: Duration::from_hours(1), ..self }
     }
 
@@ -86,7 +86,7 @@ impl LiveReader {
         match tokio::time::timeout(self.timeout, read).await {
             Ok(Ok((pod, owner, linked))) => Ok(LiveFacts { pod, owner, linked }),
             Ok(Err(error)) => Err(describe(&error)),
-            Err(_) => Err(TOO_LATE.to_owned()),
+            Err(_) => Err(TIMEOUT_MESSAGE.to_owned()),
         }
     }
 
@@ -95,7 +95,7 @@ impl LiveReader {
         let pods: Api<PodSubset> = Api::namespaced(self.client.clone(), namespace);
         match tokio::time::timeout(self.timeout, pods.get_opt(name)).await {
             Ok(result) => result.map_err(|error| describe(&error)),
-            Err(_) => Err(TOO_LATE.to_owned()),
+            Err(_) => Err(TIMEOUT_MESSAGE.to_owned()),
         }
     }
 
@@ -130,7 +130,7 @@ impl LiveReader {
         fields: &OwnerFields,
     ) -> kube::Result<Option<Owner>> {
         let Some(controller) = controller.filter(|controller| controller.kind == *kind) else { return Ok(None) };
-        let Some(served) = self.resources.of(kind) else { return Ok(None) };
+        let Some(served) = self.resources.get(kind) else { return Ok(None) };
         let found = served.api(&self.client, &pod.namespace).get_opt(&controller.name).await?;
         let owner = found.map(|found| project::busy::owner(&found, fields));
         Ok(owner.filter(|owner| owner.uid == controller.uid))
@@ -145,9 +145,9 @@ impl LiveReader {
             return Ok(Vec::new());
         }
         let wanted =
-            ListParams::default().labels(&format!("{label}={}", pod.name)).fields(UNFINISHED).limit(MOST_LINKED);
+            ListParams::default().labels(&format!("{label}={}", pod.name)).fields(UNFINISHED).limit(MAX_LINKED_PODS);
         let found = pods.list(&wanted).await?.items;
         let linked = found.iter().filter_map(|one| project::busy::linked(one, label, &rule.linked_fields));
-        Ok(linked.filter(|linked| linked.counts_for(pod)).map(|linked| linked.object).collect())
+        Ok(linked.filter(|linked| linked.applies_to(pod)).map(|linked| linked.object).collect())
     }
 }

@@ -28,7 +28,7 @@ use crate::client;
 
 /// The timeout for the probe request. The API server responds after at most 30s of admission, which is also the
 /// maximum `timeoutSeconds` of a webhook.
-const ASK_WITHIN: Duration = Duration::from_secs(35);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(35);
 
 /// The default Service port of a webhook (`ServiceReference`).
 const DEFAULT_PORT: i32 = 443;
@@ -43,7 +43,7 @@ pub struct Prober {
 
 /// The result of a probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Found {
+pub struct ProbeOutcome {
     pub verdict: Verdict,
     /// Why the webhook configuration could not be read. If set, it is unknown whether the eviction entry and the canary
     /// entry point to the same server.
@@ -57,7 +57,7 @@ impl Prober {
     }
 
     /// Runs one probe.
-    pub async fn probe(&self) -> Found {
+    pub async fn probe(&self) -> ProbeOutcome {
         let configurations: Api<ValidatingWebhookConfiguration> = Api::all(self.client.clone());
         let object = format!("ValidatingWebhookConfiguration {}", self.configuration);
         let (entries, unread) = match with_timeout(object, configurations.get_opt(&self.configuration)).await {
@@ -67,19 +67,19 @@ impl Prober {
             Err(ApplyError::Unreachable { message, .. }) => return Verdict::Unreachable { message }.into(),
             Err(error) => return Verdict::Unreachable { message: error.to_string() }.into(),
         };
-        let Some(entries) = entries else { return Found { verdict: self.ask().await, unread } };
-        match Verdict::without_asking(&entries) {
+        let Some(entries) = entries else { return ProbeOutcome { verdict: self.probe_canary().await, unread } };
+        match Verdict::from_entries(&entries) {
             Some(verdict) => verdict.into(),
-            None => self.ask().await.for_evictions(&entries).into(),
+            None => self.probe_canary().await.for_evictions(&entries).into(),
         }
     }
 
-    async fn ask(&self) -> Verdict {
+    async fn probe_canary(&self) -> Verdict {
         let nonce = nonce();
-        match tokio::time::timeout(ASK_WITHIN, self.evict(&nonce)).await {
-            Ok(Ok(reply)) => Verdict::of_reply(&reply, &nonce),
+        match tokio::time::timeout(PROBE_TIMEOUT, self.evict(&nonce)).await {
+            Ok(Ok(reply)) => Verdict::from_reply(&reply, &nonce),
             Ok(Err(error)) => Verdict::Unreachable { message: client::describe(&error) },
-            Err(_) => Verdict::Unreachable { message: format!("timed out after {}s", ASK_WITHIN.as_secs()) },
+            Err(_) => Verdict::Unreachable { message: format!("timed out after {}s", PROBE_TIMEOUT.as_secs()) },
         }
     }
 
@@ -105,12 +105,12 @@ impl Prober {
             code: head.status.as_u16(),
             warnings: warnings(&head.headers),
             message: status.message.unwrap_or_default(),
-            missing,
+            missing_resource: missing,
         })
     }
 }
 
-impl From<Verdict> for Found {
+impl From<Verdict> for ProbeOutcome {
     fn from(verdict: Verdict) -> Self {
         Self { verdict, unread: None }
     }
@@ -143,7 +143,7 @@ fn view(client: &WebhookClientConfig) -> EntryView {
 
 /// Lists the Belay installations that can be probed, as the namespace of the webhook Service and the name of the
 /// webhook configuration. Includes configurations without a canary entry, so that the probe can report it missing.
-pub async fn find(client: &Client) -> kube::Result<Vec<(String, String)>> {
+pub async fn find_installations(client: &Client) -> kube::Result<Vec<(String, String)>> {
     let configurations: Api<ValidatingWebhookConfiguration> = Api::all(client.clone());
     let all = configurations.list(&ListParams::default()).await?;
     let found = all.items.into_iter().filter_map(|configuration| {

@@ -17,7 +17,7 @@ use crate::client::describe;
 use crate::watch::discovery::look_up;
 
 /// The page size, which matches `kubectl` and limits the load of listing a large cluster.
-const PAGE: u32 = 500;
+const PAGE_SIZE: u32 = 500;
 
 /// Reads the cluster and the Belay configuration in `belay_namespace`. A kind that cannot be read is recorded in the
 /// [header](Header::unread), and the other kinds are still read.
@@ -30,9 +30,9 @@ pub async fn read(client: &Client, belay_namespace: &str, now: Timestamp) -> kub
     let mut all = Lists::default();
     let lists = join_all(Kind::ALL.iter().map(async |kind| (kind.name(), list(client, *kind).await))).await;
     let configuration = async {
-        let maps = resource("ConfigMap");
+        let maps = core_resource("ConfigMap");
         let maps: Api<DynamicObject> = Api::namespaced_with(client.clone(), belay_namespace, &maps);
-        pages(
+        list_paginated(
             client,
             maps.resource_url(),
             &ListParams::default().labels(&format!("{}={}", PART_OF_LABEL.0, PART_OF_LABEL.1)),
@@ -41,7 +41,7 @@ pub async fn read(client: &Client, belay_namespace: &str, now: Timestamp) -> kub
     };
     let mut first = None;
     for (kind, result) in lists.into_iter().chain([("ConfigMap", configuration.await)]) {
-        match result.and_then(|list| all.add(list).map_err(failed)) {
+        match result.and_then(|list| all.add(list).map_err(invalid_response)) {
             Ok(()) => header.read.push(kind.to_owned()),
             Err(error) => {
                 header.unread.push(Unread { kind: kind.to_owned(), message: describe(&error) });
@@ -57,7 +57,7 @@ pub async fn read(client: &Client, belay_namespace: &str, now: Timestamp) -> kub
 
 /// Adds Karpenter's metrics if the cluster has NodePools. Records the error if the scrape fails.
 pub async fn add_karpenter_metrics(cluster: &mut Cluster, client: &Client) {
-    let Some(header) = cluster.about.header.as_mut().filter(|_| cluster.about.kinds.contains(&Kind::NodePool)) else {
+    let Some(header) = cluster.info.header.as_mut().filter(|_| cluster.info.kinds.contains(&Kind::NodePool)) else {
         return;
     };
     match scrape(client).await {
@@ -67,7 +67,7 @@ pub async fn add_karpenter_metrics(cluster: &mut Cluster, client: &Client) {
 }
 
 /// Returns the API resource for a kind in the core group, which has only one version.
-fn resource(kind: &str) -> ApiResource {
+fn core_resource(kind: &str) -> ApiResource {
     ApiResource::from_gvk(&GroupVersionKind::gvk("", "v1", kind))
 }
 
@@ -78,24 +78,24 @@ async fn list(client: &Client, kind: Kind) -> kube::Result<List> {
         wanted = wanted.fields(&format!("reason={NOMINATED}"));
     }
     let all: Api<DynamicObject> = if kind.group().is_empty() {
-        Api::all_with(client.clone(), &resource(kind.name()))
+        Api::all_with(client.clone(), &core_resource(kind.name()))
     } else {
         match look_up(client, &GroupKind::new(kind.group(), kind.name())).await? {
             Some(served) => served.all(client),
             None => return Ok(List::default()),
         }
     };
-    pages(client, all.resource_url(), &wanted).await
+    list_paginated(client, all.resource_url(), &wanted).await
 }
 
 /// Reads all pages of a list. Restarts once if the continue token expires.
-async fn pages(client: &Client, path: &str, wanted: &ListParams) -> kube::Result<List> {
-    let wanted = wanted.clone().limit(PAGE);
+async fn list_paginated(client: &Client, path: &str, wanted: &ListParams) -> kube::Result<List> {
+    let wanted = wanted.clone().limit(PAGE_SIZE);
     let (mut page, mut all, mut has_expired) = (wanted.clone(), List::default(), false);
     loop {
         let request = Request::new(path).list(&page).map_err(kube::Error::BuildRequest)?;
         match client.request_text(request).await {
-            Ok(text) => match all.add_page(&text).map_err(failed)? {
+            Ok(text) => match all.add_page(&text).map_err(invalid_response)? {
                 Some(token) => page = page.continue_token(&token),
                 None => return Ok(all),
             },
@@ -109,6 +109,6 @@ async fn pages(client: &Client, path: &str, wanted: &ListParams) -> kube::Result
 }
 
 /// Wraps an error from parsing a response.
-fn failed(error: ReadError) -> kube::Error {
+fn invalid_response(error: ReadError) -> kube::Error {
     kube::Error::Service(error.into())
 }

@@ -13,8 +13,8 @@ use super::Metrics;
 
 #[derive(Debug)]
 pub(super) struct Certificates {
-    starts: Family<RoleLabel, Gauge<f64, AtomicU64>>,
-    ends: Family<RoleLabel, Gauge<f64, AtomicU64>>,
+    not_before_times: Family<RoleLabel, Gauge<f64, AtomicU64>>,
+    not_after_times: Family<RoleLabel, Gauge<f64, AtomicU64>>,
     steps: Family<StepLabel, Gauge>,
     refused: Counter,
     failed: Family<ReasonLabel, Counter>,
@@ -47,8 +47,8 @@ struct ReasonLabel {
 impl Certificates {
     pub(super) fn register(registry: &mut Registry) -> Self {
         let certificates = Self {
-            starts: Family::default(),
-            ends: Family::default(),
+            not_before_times: Family::default(),
+            not_after_times: Family::default(),
             steps: Family::default(),
             refused: Counter::default(),
             failed: Family::default(),
@@ -57,13 +57,13 @@ impl Certificates {
             "certificate_not_before_timestamp_seconds",
             "Unix time when the certificate became valid, by role: Leaf (the serving certificate) or Authority (the \
              CA). Absent if this process has not loaded the certificate",
-            certificates.starts.clone(),
+            certificates.not_before_times.clone(),
         );
         registry.register(
             "certificate_not_after_timestamp_seconds",
             "Unix time when the certificate expires, by role: Leaf (the serving certificate) or Authority (the CA; if \
              there are several, the one that expires last). Absent if this process has not loaded the certificate",
-            certificates.ends.clone(),
+            certificates.not_after_times.clone(),
         );
         registry.register(
             "certificate_rotation_step",
@@ -98,7 +98,7 @@ impl Metrics {
                 Role::Authority => "Authority",
             },
         };
-        let Certificates { starts, ends, .. } = &self.certificates;
+        let Certificates { not_before_times: starts, not_after_times: ends, .. } = &self.certificates;
         let Some(Validity { not_before, not_after }) = validity else {
             starts.remove(&label);
             ends.remove(&label);

@@ -10,27 +10,27 @@ use super::Metrics;
 
 /// Labels of a started command. `consolidation.executeNodePools` bounds the number of pools.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct Chosen {
+struct CommandLabels {
     node_pool: String,
     decision: &'static str,
 }
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct Withdrawn {
+struct WithdrawalLabels {
     reason: &'static str,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Commands {
-    chosen: Family<Chosen, Counter>,
-    withdrawn: Family<Withdrawn, Counter>,
+    started: Family<CommandLabels, Counter>,
+    withdrawn: Family<WithdrawalLabels, Counter>,
     deleted: Counter,
 }
 
 impl Commands {
     pub(super) fn register(registry: &mut Registry) -> Self {
         let commands = Self::default();
-        let Self { chosen, withdrawn, deleted } = &commands;
+        let Self { started: chosen, withdrawn, deleted } = &commands;
         registry.register(
             "consolidation_commands",
             "Number of consolidation commands started in Execute mode, by NodePool and decision. A command is counted \
@@ -48,7 +48,7 @@ impl Commands {
             deleted.clone(),
         );
         for reason in Reason::ALL {
-            withdrawn.get_or_create(&Withdrawn { reason: reason.as_str() }).inc_by(0);
+            withdrawn.get_or_create(&WithdrawalLabels { reason: reason.as_str() }).inc_by(0);
         }
         commands
     }
@@ -57,12 +57,12 @@ impl Commands {
 impl Metrics {
     /// Counts a started command that removes nodes from this pool.
     pub fn command_started(&self, node_pool: &str, decision: &'static str) {
-        self.commands.chosen.get_or_create(&Chosen { node_pool: node_pool.to_owned(), decision }).inc();
+        self.commands.started.get_or_create(&CommandLabels { node_pool: node_pool.to_owned(), decision }).inc();
     }
 
     /// Counts a withdrawn command.
     pub fn command_withdrawn(&self, reason: Reason) {
-        self.commands.withdrawn.get_or_create(&Withdrawn { reason: reason.as_str() }).inc();
+        self.commands.withdrawn.get_or_create(&WithdrawalLabels { reason: reason.as_str() }).inc();
     }
 
     /// Counts a NodeClaim that a command deleted.

@@ -19,7 +19,7 @@ pub(super) struct Costs {
     renumberings: Counter,
     conflicts: Counter,
     stamps: Counter,
-    stood_down: Family<Where, Gauge>,
+    paused: Family<PausedKind, Gauge>,
 }
 
 /// The ranking group of a node, or the reason why it has no rank.
@@ -30,7 +30,7 @@ struct Group {
 
 /// The kind of object for which deletion costs are paused.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct Where {
+struct PausedKind {
     kind: &'static str,
 }
 
@@ -50,7 +50,7 @@ impl Costs {
             renumberings: Counter::default(),
             conflicts: Counter::default(),
             stamps: Counter::default(),
-            stood_down: Family::default(),
+            paused: Family::default(),
         };
         let nodes = "Current number of nodes, by deletion cost group. Draining, Planned, Drifted and Normal nodes have \
                      a rank. Waiting nodes have no rank yet, and Protected nodes are not ranked. Reported by the leader";
@@ -97,7 +97,7 @@ impl Costs {
             "deletion_cost_stood_down",
             "Current number of objects for which Belay has paused deletion cost updates because of a conflict with \
              another controller, by kind (Node or ReplicaSet). Reported by the leader",
-            costs.stood_down.clone(),
+            costs.paused.clone(),
         );
         costs
     }
@@ -140,20 +140,20 @@ impl Metrics {
     }
 
     /// Counts a pod whose deletion cost was set at binding.
-    pub fn cost_stamp(&self) {
+    pub fn cost_set_on_binding(&self) {
         self.costs.stamps.inc();
     }
 
     /// Sets the number of nodes and ReplicaSets for which deletion costs are paused.
-    pub fn cost_stood_down(&self, nodes: usize, sets: usize) {
+    pub fn set_costs_paused(&self, nodes: usize, sets: usize) {
         for (kind, count) in [("Node", nodes), ("ReplicaSet", sets)] {
-            self.costs.stood_down.get_or_create(&Where { kind }).set(count as i64);
+            self.costs.paused.get_or_create(&PausedKind { kind }).set(count as i64);
         }
     }
 
     /// Clears the gauges that only the leader reports.
-    pub fn no_costs(&self) {
+    pub fn clear_costs(&self) {
         self.costs.nodes.clear();
-        self.costs.stood_down.clear();
+        self.costs.paused.clear();
     }
 }

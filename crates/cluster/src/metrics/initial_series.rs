@@ -55,7 +55,7 @@ const KINDS: [&str; 10] = [
 ];
 
 /// Creates the series with the value 0.
-pub(super) fn from_zero(
+pub(super) fn initialize(
     evictions: &Family<Review, Counter>,
     records: &Family<ResultLabel, Counter>,
     writes: &Family<Write, Counter>,

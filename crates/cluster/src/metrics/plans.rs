@@ -17,7 +17,7 @@ use super::Metrics;
 
 /// Maximum number of distinct `node_pool` values, assigned in order of first use. This is more than the largest
 /// clusters have at one time.
-const POOLS: usize = 100;
+const MAX_POOLS: usize = 100;
 
 /// The label value for all further pools. It is not a valid pool name.
 const OTHERS: &str = "(others)";
@@ -45,9 +45,9 @@ struct Search {
 
 #[derive(Debug, Default)]
 pub(super) struct Plans {
-    made: Counter,
-    at: Family<Unlabelled, Amount>,
-    took: Family<Unlabelled, Amount>,
+    computed: Counter,
+    timestamp: Family<Unlabelled, Amount>,
+    duration: Family<Unlabelled, Amount>,
     nodes: Family<Obstacle, Gauge>,
     cost: Family<Obstacle, Amount>,
     savings: Family<Pool, Amount>,
@@ -62,17 +62,17 @@ impl Plans {
         registry.register(
             "plans",
             "Number of consolidation plans computed, including plans that are identical to the previous one",
-            it.made.clone(),
+            it.computed.clone(),
         );
         registry.register(
             "plan_timestamp_seconds",
             "Unix time for which the most recent consolidation plan was computed. Reported by the leader",
-            it.at.clone(),
+            it.timestamp.clone(),
         );
         registry.register(
             "plan_duration_seconds",
             "Time taken by the search for the most recent consolidation plan. Reported by the leader",
-            it.took.clone(),
+            it.duration.clone(),
         );
         registry.register(
             "plan_nodes",
@@ -110,7 +110,7 @@ impl Plans {
 
     fn label(&self, pool: &str) -> String {
         let mut known = self.pools.lock();
-        if known.len() < POOLS {
+        if known.len() < MAX_POOLS {
             known.insert(pool.to_owned());
         }
         known.get(pool).map_or(OTHERS, String::as_str).to_owned()
@@ -122,7 +122,7 @@ impl Plans {
         self.savings.clear();
     }
 
-    fn pools(&self, pools: &BTreeMap<String, PoolSummary>) {
+    fn set_pools(&self, pools: &BTreeMap<String, PoolSummary>) {
         self.clear_pools();
         for (name, pool) in pools {
             let node_pool = self.label(name);
@@ -135,7 +135,7 @@ impl Plans {
         }
     }
 
-    fn lanes(&self, lanes: &[LaneReport]) {
+    fn set_lanes(&self, lanes: &[LaneReport]) {
         let how_far = |lane: &LaneReport| match (lane.searched_to_end, lane.sets) {
             (true, _) => "Searched",
             (false, 0) => "NotReached",
@@ -150,24 +150,24 @@ impl Plans {
     /// Records a sample for the gauges of a published plan.
     #[cfg(any(test, feature = "testing"))]
     pub(super) fn count_everything(&self) {
-        let nodes = [(belay_simulate::plan::Outcome::Goes, <_>::default())].into();
-        self.pools(&[("general".to_owned(), PoolSummary { nodes, ..PoolSummary::default() })].into());
-        self.lanes(&[]);
+        let nodes = [(belay_simulate::plan::Outcome::Removed, <_>::default())].into();
+        self.set_pools(&[("general".to_owned(), PoolSummary { nodes, ..PoolSummary::default() })].into());
+        self.set_lanes(&[]);
     }
 }
 
 impl Metrics {
     /// Records that a plan for the time `at` was computed in `took`.
     pub fn planned(&self, at: Timestamp, took: Duration) {
-        self.plans.made.inc();
-        self.plans.at.get_or_create(&Unlabelled {}).set(at.as_millisecond() as f64 / 1000.0);
-        self.plans.took.get_or_create(&Unlabelled {}).set(took.as_secs_f64());
+        self.plans.computed.inc();
+        self.plans.timestamp.get_or_create(&Unlabelled {}).set(at.as_millisecond() as f64 / 1000.0);
+        self.plans.duration.get_or_create(&Unlabelled {}).set(took.as_secs_f64());
     }
 
     /// Sets the gauges from the published plan.
     pub fn published(&self, plan: &Plan, pools: &BTreeMap<String, PoolSummary>) {
-        self.plans.pools(pools);
-        self.plans.lanes(&plan.lanes);
+        self.plans.set_pools(pools);
+        self.plans.set_lanes(&plan.lanes);
     }
 
     /// Counts a new best command that removes nodes from these pools.
@@ -178,11 +178,11 @@ impl Metrics {
     }
 
     /// Clears the gauges that only the leader reports.
-    pub fn no_plan(&self) {
+    pub fn clear_plan(&self) {
         self.plans.clear_pools();
         self.plans.lanes.clear();
-        self.plans.at.clear();
-        self.plans.took.clear();
+        self.plans.timestamp.clear();
+        self.plans.duration.clear();
     }
 }
 

@@ -70,7 +70,7 @@ impl Metrics {
     }
 
     /// Clears the gauge that only the leader reports.
-    pub fn no_probe(&self) {
+    pub fn clear_probe(&self) {
         self.probe.reached.clear();
     }
 }

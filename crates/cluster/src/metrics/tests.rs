@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn everything_counted_is_served_with_help() {
+fn every_metric_is_exported_with_help() {
     let metrics = Metrics::default();
     metrics.count_everything();
     let text = metrics.encode().unwrap();

@@ -38,7 +38,7 @@ pub struct Autoscaler {
 }
 
 impl Autoscaler {
-    fn of(scaler_kind: ScalerKind, meta: &ObjectMeta, view: Option<AutoscalerView>) -> Self {
+    fn new(scaler_kind: ScalerKind, meta: &ObjectMeta, view: Option<AutoscalerView>) -> Self {
         Self { scaler_kind, namespace: text(meta.namespace.as_ref()), name: text(meta.name.as_ref()), view }
     }
 }
@@ -52,8 +52,8 @@ impl Autoscaler {
 pub fn horizontal(autoscaler: &AutoscalerSubset) -> Autoscaler {
     let (meta, spec) = (&autoscaler.metadata, &autoscaler.spec);
     let surge = surge::parse(annotation(meta, surge::SURGE_ANNOTATION));
-    let target = deployment(&spec.scale_target_ref).or_else(|| nameless(surge.as_ref()));
-    let view = target.filter(|_| !is_of_scaled_object(meta)).map(|target| AutoscalerView {
+    let target = target_name(&spec.scale_target_ref).or_else(|| placeholder_target(surge.as_ref()));
+    let view = target.filter(|_| !is_owned_by_scaled_object(meta)).map(|target| AutoscalerView {
         scaler_kind: ScalerKind::HorizontalPodAutoscaler,
         object: object_ref(meta),
         target,
@@ -62,23 +62,23 @@ pub fn horizontal(autoscaler: &AutoscalerSubset) -> Autoscaler {
         paused: false,
         surge,
     });
-    Autoscaler::of(ScalerKind::HorizontalPodAutoscaler, meta, view)
+    Autoscaler::new(ScalerKind::HorizontalPodAutoscaler, meta, view)
 }
 
 /// Returns whether KEDA created the autoscaler.
-pub fn is_of_scaled_object(meta: &ObjectMeta) -> bool {
+pub fn is_owned_by_scaled_object(meta: &ObjectMeta) -> bool {
     let owner = meta.owner_references.iter().flatten().find(|owner| owner.controller == Some(true));
     owner.is_some_and(|owner| owner.kind == "ScaledObject" && owner.api_version.starts_with("keda.sh/"))
 }
 
 /// Returns a placeholder target for an autoscaler that has a surge but no longer governs a Deployment. No Deployment
 /// has an empty name, so the surge is reverted as if its Deployment had been deleted.
-fn nameless(surge: Option<&surge::SurgeRecord>) -> Option<String> {
+fn placeholder_target(surge: Option<&surge::SurgeRecord>) -> Option<String> {
     surge.map(|_| String::new())
 }
 
 /// Returns the [qualified name](WorkloadKind::qualified) of the scaled workload.
-fn deployment(target: &ScaleTarget) -> Option<String> {
+fn target_name(target: &ScaleTarget) -> Option<String> {
     let kind = match (target.api_version.as_deref()?.split_once('/')?.0, target.kind.as_deref()?) {
         ("apps", "Deployment") => WorkloadKind::Deployment,
         ("argoproj.io", "Rollout") => WorkloadKind::Rollout,
@@ -105,7 +105,7 @@ pub fn scaled_object(object: &DynamicObject) -> Autoscaler {
     let paused = annotation(meta, KEDA_PAUSED_REPLICAS).is_some()
         || annotation(meta, KEDA_PAUSED).is_some_and(|value| !FALSE.contains(&value));
     let surge = surge::parse(annotation(meta, surge::SURGE_ANNOTATION));
-    let view = deployment(&target).or_else(|| nameless(surge.as_ref())).map(|target| AutoscalerView {
+    let view = target_name(&target).or_else(|| placeholder_target(surge.as_ref())).map(|target| AutoscalerView {
         scaler_kind: ScalerKind::ScaledObject,
         object: object_ref(meta),
         target,
@@ -114,5 +114,5 @@ pub fn scaled_object(object: &DynamicObject) -> Autoscaler {
         paused,
         surge,
     });
-    Autoscaler::of(ScalerKind::ScaledObject, meta, view)
+    Autoscaler::new(ScalerKind::ScaledObject, meta, view)
 }

@@ -20,7 +20,7 @@ use super::text;
 
 /// A pod that is linked to another by a label.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Linked {
+pub struct LinkedPod {
     /// The namespace of both pods.
     pub namespace: Box<str>,
     pub name: Box<str>,
@@ -58,7 +58,7 @@ pub fn controller(meta: &ObjectMeta) -> Option<ControllerRef> {
 }
 
 /// Returns the object as expressions see it: without `managedFields`, which is bookkeeping rather than state.
-fn whole(object: &DynamicObject) -> Value {
+fn expression_input(object: &DynamicObject) -> Value {
     let mut meta = object.metadata.clone();
     meta.managed_fields = None;
     let mut value = object.data.clone();
@@ -122,22 +122,22 @@ pub fn pod(object: &DynamicObject, rule: &Rule, now: Timestamp) -> BusyPod {
         controller: controller(meta),
         marks: marks(meta),
         managed: managed(meta),
-        object: rule.pod_fields.of(&whole(object)),
+        object: rule.pod_fields.project(&expression_input(object)),
     }
 }
 
 /// Projects a linked pod. Returns `None` if the pod does not have this label.
-pub fn linked(object: &DynamicObject, label: &str, fields: &Fields) -> Option<Linked> {
+pub fn linked(object: &DynamicObject, label: &str, fields: &Fields) -> Option<LinkedPod> {
     let meta = &object.metadata;
     let to = meta.labels.as_ref()?.get(label)?;
     let phase = PodPhase::parse(object.data["status"]["phase"].as_str());
-    Some(Linked {
+    Some(LinkedPod {
         namespace: text(meta.namespace.as_ref()),
         name: text(meta.name.as_ref()),
         to: to.as_str().into(),
         created: meta.creation_timestamp.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0),
         finished: matches!(phase, PodPhase::Succeeded | PodPhase::Failed),
-        object: fields.of(&whole(object)),
+        object: fields.project(&expression_input(object)),
     })
 }
 
@@ -147,7 +147,7 @@ pub fn owner(object: &DynamicObject, fields: &OwnerFields) -> Owner {
     let ledger = meta.managed_fields.as_deref().unwrap_or_default();
     let written =
         fields.job_fields.iter().filter_map(|field| Some((field.as_str().into(), last_written(ledger, field)?)));
-    let whole = whole(object);
+    let whole = expression_input(object);
     Owner {
         namespace: text(meta.namespace.as_ref()),
         name: text(meta.name.as_ref()),
@@ -155,13 +155,13 @@ pub fn owner(object: &DynamicObject, fields: &OwnerFields) -> Owner {
         terminating: meta.deletion_timestamp.is_some(),
         controller: controller(meta),
         written: written.collect(),
-        object: fields.read.of(&whole),
+        object: fields.read.project(&whole),
     }
 }
 
 /// Returns when a field was last written: the time of the newest `managedFields` entry that owns it. That is when any
 /// of the manager's fields last changed (`structured-merge-diff`), so the result can be too late but never too early.
-fn last_written(ledger: &[ManagedFieldsEntry], path: &str) -> Option<Timestamp> {
+fn last_written(managed_fields: &[ManagedFieldsEntry], path: &str) -> Option<Timestamp> {
     let owns = |entry: &&ManagedFieldsEntry| {
         let Some(fields) = &entry.fields_v1 else { return false };
         let mut place = Some(&fields.0);
@@ -170,5 +170,5 @@ fn last_written(ledger: &[ManagedFieldsEntry], path: &str) -> Option<Timestamp> 
         }
         place.is_some()
     };
-    ledger.iter().filter(owns).filter_map(|entry| entry.time.as_ref().map(|time| time.0)).max()
+    managed_fields.iter().filter(owns).filter_map(|entry| entry.time.as_ref().map(|time| time.0)).max()
 }

@@ -12,8 +12,8 @@ use belay_core::node_pool;
 use belay_decide::busy::Rule;
 use belay_decide::cost::cluster::{Budget, Claim, KnownDeployment, KnownPod, KnownSet};
 use belay_decide::cost::{
-    COST_ANNOTATION, Constraint, CostOwner, CostPod, Keep, NodeFacts, OPT_OUT, Readiness, SetKind, SetView, SkipReason,
-    opts_out,
+    COST_ANNOTATION, Constraint, CostOwner, CostPod, KeepReason, NodeFacts, OPT_OUT, Readiness, SetKind, SetView,
+    SkipReason, opts_out,
 };
 use belay_decide::handover::live::LivePod;
 use belay_decide::hold::Rules;
@@ -32,20 +32,20 @@ use crate::project;
 use crate::watch::subset::{
     DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSpec, ReplicaSetSubset, ReplicationControllerSubset,
 };
-use belay_api::config::Selects;
+use belay_api::config::RuleSelector;
 
 /// The pods that get no deletion cost from ranking.
 #[derive(Clone, Debug, Default)]
-pub struct LeftOut {
+pub struct CostExclusions {
     /// The rules that list the excluded namespaces.
     pub rules: Rules,
     /// Each busy rule's selector, and whether that rule writes deletion costs itself, in rule order.
-    pub busy: Arc<Vec<(Selects, bool)>>,
+    pub busy: Arc<Vec<(RuleSelector, bool)>>,
 }
 
-impl LeftOut {
+impl CostExclusions {
     /// Pairs each busy rule's selector with whether the rule writes costs. The first matching rule governs a pod.
-    pub fn of(rules: Rules, selects: &[Selects], busy: &[Rule]) -> Self {
+    pub fn new(rules: Rules, selects: &[RuleSelector], busy: &[Rule]) -> Self {
         let writes_cost = busy.iter().map(|rule| rule.spec.hints.deletion_cost);
         Self { rules, busy: Arc::new(selects.iter().cloned().zip(writes_cost).collect()) }
     }
@@ -66,7 +66,7 @@ fn created(meta: &ObjectMeta, now: Timestamp) -> Timestamp {
 }
 
 /// Projects a Pod.
-pub fn pod(pod: &PodSubset, left_out: &LeftOut, now: Timestamp) -> KnownPod {
+pub fn pod(pod: &PodSubset, left_out: &CostExclusions, now: Timestamp) -> KnownPod {
     let meta = &pod.metadata;
     let namespace: Arc<str> = text(meta.namespace.as_ref());
     let present = annotation(meta, COST_ANNOTATION);
@@ -76,7 +76,7 @@ pub fn pod(pod: &PodSubset, left_out: &LeftOut, now: Timestamp) -> KnownPod {
     let cost_owner = match cost_owner {
         cost_owner if !left_out.writes_cost(&namespace, meta) => cost_owner,
         CostOwner::Theirs { value, .. } => CostOwner::Theirs { value, replaced: false },
-        mine => CostOwner::OtherPart(mine.effective()),
+        mine => CostOwner::Handover(mine.effective()),
     };
     let ready = condition(&pod.status.conditions, "Ready");
     // Until the kubelet sets the Ready condition, use the time at which the pod was scheduled.
@@ -119,7 +119,7 @@ pub fn pod(pod: &PodSubset, left_out: &LeftOut, now: Timestamp) -> KnownPod {
 }
 
 /// Projects a Pod from a live read.
-pub fn live_pod(pod: &PodSubset, left_out: &LeftOut, now: Timestamp) -> LivePod {
+pub fn live_pod(pod: &PodSubset, left_out: &CostExclusions, now: Timestamp) -> LivePod {
     let KnownPod { pod, resource_version, present, managed, .. } = self::pod(pod, left_out, now);
     LivePod { pod, value: present, record: Record::parse(managed.as_deref()), resource_version }
 }
@@ -138,22 +138,22 @@ pub fn node(node: &NodeSubset, now: Timestamp) -> NodeFacts {
     let meta = &node.metadata;
     let labels = meta.labels.iter().flatten();
     let keep = if annotation(meta, DO_NOT_DISRUPT) == Some("true") {
-        Some(Keep::DoNotDisrupt)
+        Some(KeepReason::DoNotDisrupt)
     } else if annotation(meta, SCALE_DOWN_DISABLED) == Some("true") {
-        Some(Keep::ScaleDownDisabled)
+        Some(KeepReason::ScaleDownDisabled)
     } else {
-        CONTROL_PLANE.iter().any(|key| label::<Box<str>>(meta, key).is_some()).then_some(Keep::ControlPlane)
+        CONTROL_PLANE.iter().any(|key| label::<Box<str>>(meta, key).is_some()).then_some(KeepReason::ControlPlane)
     };
     NodeFacts {
         node: project::node(node),
         created: created(meta, now),
-        pool: node_pool::of_labels(|key| meta.labels.as_ref()?.get(key).map(String::as_str)).map(Into::into),
+        pool: node_pool::from_labels(|key| meta.labels.as_ref()?.get(key).map(String::as_str)).map(Into::into),
         topology: Arc::new(labels.map(|(key, value)| (key.as_str().into(), value.as_str().into())).collect()),
         leaving: meta.deletion_timestamp.is_some(),
         drifted: false,
         planned: false,
         keep,
-        stood_down: false,
+        paused: false,
     }
 }
 
@@ -197,7 +197,7 @@ fn known_set(kind: SetKind, meta: &ObjectMeta, spec: &ReplicaSetSpec) -> KnownSe
             uid: text(meta.uid.as_ref()),
             replicas: spec.replicas.unwrap_or(1),
             constraints: constraints.collect(),
-            stood_down: false,
+            paused: false,
             skip_reason: opts_out(annotation(meta, OPT_OUT)).then_some(SkipReason::OptedOut),
         },
         deployment: project::busy::controller(meta).map(|controller| controller.uid),
@@ -257,7 +257,7 @@ pub fn plan(plan: &DynamicObject) -> Option<PlannedNodes> {
 pub struct Pool {
     pub name: Box<str>,
     /// Whether the pool is never consolidated: `spec.disruption.consolidateAfter: Never`, or static (`spec.replicas`).
-    pub is_still: bool,
+    pub never_consolidates: bool,
 }
 
 /// Projects a NodePool.
@@ -265,5 +265,5 @@ pub fn pool(pool: &DynamicObject) -> Pool {
     let spec = &pool.data["spec"];
     // Karpenter does not consolidate static pools either (`pkg/controllers/disruption/consolidation.go`).
     let is_still = spec["disruption"]["consolidateAfter"] == "Never" || !spec["replicas"].is_null();
-    Pool { name: text(pool.metadata.name.as_ref()), is_still }
+    Pool { name: text(pool.metadata.name.as_ref()), never_consolidates: is_still }
 }

@@ -10,7 +10,7 @@ use belay_decide::view::{NodeView, PodView, ReplicaSetView};
 use parking_lot::Mutex;
 
 /// Minimum number of entries before unused ones are purged.
-const FEW: usize = 1024;
+const MIN_PURGE_SIZE: usize = 1024;
 
 /// A pool of interned values.
 #[derive(Debug)]
@@ -25,13 +25,13 @@ struct Inner<T: ?Sized> {
 
 impl<T: ?Sized> Default for InternSet<T> {
     fn default() -> Self {
-        Self(Mutex::new(Inner { all: HashSet::new(), purge_at: FEW }))
+        Self(Mutex::new(Inner { all: HashSet::new(), purge_at: MIN_PURGE_SIZE }))
     }
 }
 
 impl<T: Eq + Hash + ?Sized> InternSet<T> {
     /// Returns the pooled value that equals `value`, and adds it to the pool if there is none.
-    pub fn share(&self, value: &Arc<T>) -> Arc<T> {
+    pub fn intern(&self, value: &Arc<T>) -> Arc<T> {
         let mut inner = self.0.lock();
         if let Some(shared) = inner.all.get(value) {
             return Arc::clone(shared);
@@ -39,14 +39,14 @@ impl<T: Eq + Hash + ?Sized> InternSet<T> {
         if inner.all.len() >= inner.purge_at {
             inner.all.retain(|kept| Arc::strong_count(kept) > 1);
             // Wait until the pool doubles before the next purge, which amortizes its cost.
-            inner.purge_at = FEW.max(inner.all.len() * 2);
+            inner.purge_at = MIN_PURGE_SIZE.max(inner.all.len() * 2);
         }
         inner.all.insert(Arc::clone(value));
         Arc::clone(value)
     }
 
-    fn keep_once(&self, value: &mut Arc<T>) {
-        *value = self.share(value);
+    fn intern_in_place(&self, value: &mut Arc<T>) {
+        *value = self.intern(value);
     }
 }
 
@@ -64,9 +64,9 @@ pub struct Interner {
 impl Interner {
     /// Interns a pod's values in one or both of its cached views.
     pub fn pod(&self, view: Option<&mut PodView>, known: Option<&mut KnownPod>) {
-        let once = |text: &mut Arc<str>| self.texts.keep_once(text);
+        let once = |text: &mut Arc<str>| self.texts.intern_in_place(text);
         let known = known.map(|known| {
-            self.labels.keep_once(&mut known.labels);
+            self.labels.intern_in_place(&mut known.labels);
             &mut known.pod
         });
         match (view, known) {
@@ -91,25 +91,25 @@ impl Interner {
 
     /// Interns a node's name, which its pods repeat.
     pub fn node(&self, view: &mut NodeView) {
-        self.texts.keep_once(&mut view.name);
+        self.texts.intern_in_place(&mut view.name);
     }
 
     /// Interns a node's name and labels. Shared keys stay in the CPU cache, which speeds up finding a pod's zone.
     pub fn node_facts(&self, facts: &mut NodeFacts) {
         self.node(&mut facts.node);
-        let labels = facts.topology.iter().map(|(key, value)| (self.texts.share(key), self.texts.share(value)));
+        let labels = facts.topology.iter().map(|(key, value)| (self.texts.intern(key), self.texts.intern(value)));
         facts.topology = Arc::new(labels.collect());
     }
 
     /// Interns a ReplicaSet's UID and template hash, which its pods repeat.
     pub fn replica_set(&self, view: &mut ReplicaSetView) {
-        self.set(&mut view.uid);
-        view.template_hash.iter_mut().for_each(|hash| self.texts.keep_once(hash));
+        self.replica_set_uid(&mut view.uid);
+        view.template_hash.iter_mut().for_each(|hash| self.texts.intern_in_place(hash));
     }
 
     /// Interns a ReplicaSet's UID, which its pods repeat.
-    pub fn set(&self, uid: &mut Arc<str>) {
-        self.texts.keep_once(uid);
+    pub fn replica_set_uid(&self, uid: &mut Arc<str>) {
+        self.texts.intern_in_place(uid);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Projects the Evictions of `lifecycle.k8s.io` to the view that the responder's decisions read.
 
-use belay_decide::lifecycle::{EvictionView, RESPONDER, Reported, State};
+use belay_decide::lifecycle::{EvictionView, RESPONDER, ResponderStatus, State};
 use k8s_openapi::api::lifecycle::v1alpha1::{EvictionSpec, EvictionStatus};
 use kube::api::DynamicObject;
 use serde::de::DeserializeOwned;
@@ -22,7 +22,7 @@ pub fn eviction(object: &DynamicObject) -> EvictionView {
     let targets = status.target_responders.into_iter().flatten();
     let state = targets.filter(|target| target.name == RESPONDER).map(|target| State::parse(&target.state)).next();
     let ours = status.responders.into_iter().flatten().find(|responder| responder.name == RESPONDER);
-    let reported = ours.map_or_else(Reported::default, |ours| Reported {
+    let reported = ours.map_or_else(ResponderStatus::default, |ours| ResponderStatus {
         started: ours.start_time.map(|time| time.0),
         heartbeat: ours.heartbeat_time.map(|time| time.0),
         expected: ours.expected_completion_time.map(|time| time.0),

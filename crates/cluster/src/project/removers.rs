@@ -15,7 +15,7 @@ use crate::watch::subset::PodSubset;
 /// The default of `terminationGracePeriodSeconds`.
 const GRACE_SECONDS: i64 = 30;
 
-static NONE: BTreeMap<String, String> = BTreeMap::new();
+static EMPTY_MAP: BTreeMap<String, String> = BTreeMap::new();
 
 /// Projects a Pod. Assumes that it has no volumes, tolerations or PodDisruptionBudgets, that its controller exists, and
 /// that its eviction would be allowed.
@@ -26,8 +26,8 @@ pub fn pod(pod: &PodSubset, now: Timestamp) -> PodFacts<'_> {
     let deleted = meta.deletion_timestamp.as_ref();
     PodFacts {
         namespace: meta.namespace.as_deref().unwrap_or_default(),
-        labels: meta.labels.as_ref().unwrap_or(&NONE),
-        annotations: meta.annotations.as_ref().unwrap_or(&NONE),
+        labels: meta.labels.as_ref().unwrap_or(&EMPTY_MAP),
+        annotations: meta.annotations.as_ref().unwrap_or(&EMPTY_MAP),
         controller_kind: controller.map(|owner| owner.kind.as_str()),
         controller_is_missing: false,
         stage: match PodPhase::parse(pod.status.phase.as_deref()) {

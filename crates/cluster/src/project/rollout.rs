@@ -1,7 +1,7 @@
 //! Projects an Argo Rollout to the Deployment that it resembles between rollouts (argoproj/argo-rollouts
 //! `pkg/apis/rollouts/v1alpha1/types.go`).
 
-use belay_decide::steer::ROLLOUT_HASH_LABEL;
+use belay_decide::node_affinity::ROLLOUT_HASH_LABEL;
 use belay_decide::view::{DeploymentView, GroupKind, WorkloadKind};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::api::DynamicObject;

@@ -9,10 +9,10 @@ fn read<T: serde::de::DeserializeOwned>(value: Value) -> T {
 }
 
 #[test]
-fn only_a_restart_leaves_the_release_of_a_replica_set_as_it_is() {
+fn template_fingerprint_ignores_only_restarts() {
     let release = |metadata: Value, image: &str| {
         let template = json!({"metadata": metadata, "spec": {"containers": [{"image": image}]}});
-        replica_set(&read(json!({"metadata": {}, "spec": {"template": template}}))).release
+        replica_set(&read(json!({"metadata": {}, "spec": {"template": template}}))).template_fingerprint
     };
     let first = release(json!({"labels": {"pod-template-hash": "1"}}), "good");
     let restarted = json!({"labels": {"pod-template-hash": "2"}, "annotations": {"belay.dev/restart": "a"}});
@@ -23,7 +23,7 @@ fn only_a_restart_leaves_the_release_of_a_replica_set_as_it_is() {
 }
 
 #[test]
-fn a_surge_is_read_from_its_copy_where_an_undo_has_taken_or_changed_the_record() {
+fn surge_is_read_from_label_if_rollback_changed_record() {
     let at = |second, revision| SurgeRecord {
         since: Timestamp::from_second(second).unwrap(),
         revision,
@@ -53,7 +53,7 @@ fn a_surge_is_read_from_its_copy_where_an_undo_has_taken_or_changed_the_record()
 }
 
 #[test]
-fn a_copy_of_an_autoscalers_surge_that_has_stood_for_days_has_raised_nothing() {
+fn days_old_autoscaler_surge_copy_has_zero_surge() {
     for (label, surge) in [("minimum.3.3.1.50", 1), ("minimum.3.3.1.9", 0)] {
         let now = Timestamp::from_second(172_840).unwrap();
         let (_, copy) = surges(&read(json!({"labels": {SURGE_LABEL: label}})), now);
@@ -62,7 +62,7 @@ fn a_copy_of_an_autoscalers_surge_that_has_stood_for_days_has_raised_nothing() {
 }
 
 #[test]
-fn karpenters_taint_is_tolerated_as_kubernetes_has_it() {
+fn karpenter_taint_toleration_matches_kubernetes() {
     for (toleration, expected) in [
         (json!({"operator": "Exists"}), true),
         (json!({"operator": "Exists", "effect": "NoSchedule"}), true),
@@ -76,7 +76,7 @@ fn karpenters_taint_is_tolerated_as_kubernetes_has_it() {
 }
 
 #[test]
-fn a_claim_is_exclusive_unless_it_or_its_volume_can_be_shared() {
+fn claim_is_exclusive_unless_an_access_mode_is_shared() {
     for (asked, bound, expected) in [
         ("ReadWriteOnce", "ReadWriteOnce", true),
         ("ReadWriteOncePod", "ReadWriteOncePod", true),
@@ -89,7 +89,7 @@ fn a_claim_is_exclusive_unless_it_or_its_volume_can_be_shared() {
 }
 
 #[test]
-fn a_rollout_is_read_as_a_deployment_that_is_paused_between_two_revisions() {
+fn rollout_between_revisions_projects_to_paused_deployment() {
     for (stable, paused) in [("new", false), ("old", true)] {
         let annotations = json!({ROLLOUT_REVISION_ANNOTATION: "2", REVISION_ANNOTATION: "9"});
         let view = rollout(&read(json!({
@@ -99,6 +99,6 @@ fn a_rollout_is_read_as_a_deployment_that_is_paused_between_two_revisions() {
         })))
         .0;
         assert_eq!((view.paused, view.is_observed(), view.revision, view.replicas), (paused, true, Some(2), 8));
-        assert_eq!((&*view.query, view.strategy.max_missing(8)), (ROLLOUT_HASH_LABEL, Some(0)));
+        assert_eq!((&*view.query, view.strategy.max_unavailable_pods(8)), (ROLLOUT_HASH_LABEL, Some(0)));
     }
 }

@@ -1,7 +1,7 @@
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn a_burst_passes_at_once_and_the_rest_at_the_rate() {
+async fn burst_is_immediate_and_rest_is_rate_limited() {
     let bucket = TokenBucket::new(10);
     let start = Instant::now();
     for _ in 0..20 {

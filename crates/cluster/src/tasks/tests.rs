@@ -1,7 +1,7 @@
 use super::*;
 
 #[tokio::test]
-async fn a_task_that_panics_or_ends_too_early_is_told_by_name() {
+async fn panic_or_early_exit_is_reported_by_name() {
     let tasks = Tasks::new(CancellationToken::new());
     drop(tasks.spawn("lasting", std::future::pending()));
     drop(tasks.spawn("panicking", async { panic!("a defect") }));
@@ -13,9 +13,9 @@ async fn a_task_that_panics_or_ends_too_early_is_told_by_name() {
 }
 
 #[tokio::test]
-async fn a_task_that_keeps_its_thread_keeps_none_of_another_runtime() {
+async fn task_runs_on_configured_runtime() {
     let background = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();
-    let tasks = Tasks::new(CancellationToken::new()).on(background.handle().clone(), None);
+    let tasks = Tasks::new(CancellationToken::new()).with_runtimes(background.handle().clone(), None);
     let (tell, told) = tokio::sync::oneshot::channel();
     drop(tasks.spawn("listing", async { tell.send(std::thread::current().id()).unwrap() }));
     assert_ne!(told.await.unwrap(), std::thread::current().id());
@@ -24,9 +24,9 @@ async fn a_task_that_keeps_its_thread_keeps_none_of_another_runtime() {
 }
 
 #[tokio::test]
-async fn a_task_is_on_the_runtime_for_bulk_work_while_it_says_so_and_is_missed_there_too() {
+async fn bulk_task_switches_runtimes_and_stays_supervised() {
     let bulk = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();
-    let tasks = Tasks::new(CancellationToken::new()).on(Handle::current(), Some(bulk.handle().clone()));
+    let tasks = Tasks::new(CancellationToken::new()).with_runtimes(Handle::current(), Some(bulk.handle().clone()));
     let (is_bulk, here) = (Arc::new(parking_lot::Mutex::new(false)), std::thread::current().id());
     let (tell, told) = std::sync::mpsc::channel();
     let says = Arc::clone(&is_bulk);
@@ -45,7 +45,7 @@ async fn a_task_is_on_the_runtime_for_bulk_work_while_it_says_so_and_is_missed_t
 }
 
 #[tokio::test]
-async fn a_task_may_end_when_the_process_does() {
+async fn exit_during_shutdown_is_not_a_failure() {
     let ending = CancellationToken::new();
     let tasks = Tasks::new(ending.clone());
     let task = tasks.spawn("ending", ending.clone().cancelled_owned());

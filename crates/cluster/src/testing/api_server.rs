@@ -20,9 +20,9 @@ use crate::watch::discovery::{Resources, look_up};
 
 /// A request that the server received.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Asked {
+pub struct RecordedRequest {
     /// Method and path.
-    pub what: String,
+    pub method_and_path: String,
     /// The decoded query parameters.
     pub query: BTreeMap<String, String>,
     /// The `Content-Type` header, or an empty string.
@@ -41,7 +41,7 @@ pub enum Reply {
     /// A pod-not-found `Status`, with these warnings.
     NoSuchPod(Vec<String>),
     /// No response. The request hangs.
-    Silence,
+    Hang,
 }
 
 /// A kind that is served.
@@ -53,12 +53,12 @@ pub struct Kind {
 
 impl Kind {
     /// Creates a cluster-scoped kind from its group, version, kind and plural.
-    pub const fn of_cluster(names: [&'static str; 4]) -> Self {
+    pub const fn cluster_scoped(names: [&'static str; 4]) -> Self {
         Self { names, namespaced: false }
     }
 
     /// Creates a namespaced kind from its group, version, kind and plural.
-    pub const fn in_namespaces(names: [&'static str; 4]) -> Self {
+    pub const fn namespaced(names: [&'static str; 4]) -> Self {
         Self { names, namespaced: true }
     }
 }
@@ -67,7 +67,7 @@ impl Kind {
 pub struct ApiServer {
     /// A client that is configured for this server.
     pub client: Client,
-    asked: Arc<Mutex<Vec<Asked>>>,
+    requests: Arc<Mutex<Vec<RecordedRequest>>>,
     task: JoinHandle<()>,
 }
 
@@ -80,17 +80,20 @@ impl Drop for ApiServer {
 impl ApiServer {
     /// Starts a server that responds with `answer`. The server handles discovery itself, and serves `Runner` and the
     /// cluster-scoped `Pool` in `ci.example`, and `Set` in `apps`.
-    pub async fn start(answer: impl Fn(&Asked) -> Reply + Send + Sync + 'static) -> Self {
+    pub async fn start(answer: impl Fn(&RecordedRequest) -> Reply + Send + Sync + 'static) -> Self {
         Self::serving(&[], answer).await
     }
 
     /// Starts a server that also serves these kinds.
-    pub async fn serving(more: &'static [Kind], answer: impl Fn(&Asked) -> Reply + Send + Sync + 'static) -> Self {
-        let asked: Arc<Mutex<Vec<Asked>>> = Arc::default();
+    pub async fn serving(
+        more: &'static [Kind],
+        answer: impl Fn(&RecordedRequest) -> Reply + Send + Sync + 'static,
+    ) -> Self {
+        let asked: Arc<Mutex<Vec<RecordedRequest>>> = Arc::default();
         let (log, answer) = (Arc::clone(&asked), Arc::new(answer));
         let router = Router::new().fallback(async move |request: Request| {
             let request = read(request).await;
-            if let Some(known) = discovery(&request.what, more) {
+            if let Some(known) = discovery(&request.method_and_path, more) {
                 return encode(StatusCode::OK, &known);
             }
             log.lock().push(request.clone());
@@ -109,7 +112,7 @@ impl ApiServer {
                     response.headers_mut().extend(warnings.map(|warning| (header::WARNING, warning)));
                     response
                 }
-                Reply::Silence => std::future::pending().await,
+                Reply::Hang => std::future::pending().await,
             }
         });
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -120,12 +123,12 @@ impl ApiServer {
         config.root_cert = Some(Vec::new());
         // Match Belay's own client.
         config.default_retry = false;
-        Self { client: Client::try_from(config).unwrap(), asked, task }
+        Self { client: Client::try_from(config).unwrap(), requests: asked, task }
     }
 
     /// Returns the requests received since the last call, except for discovery.
-    pub fn asked(&self) -> Vec<Asked> {
-        std::mem::take(&mut *self.asked.lock())
+    pub fn take_requests(&self) -> Vec<RecordedRequest> {
+        std::mem::take(&mut *self.requests.lock())
     }
 
     /// Looks up these kinds through discovery.
@@ -139,13 +142,13 @@ impl ApiServer {
     }
 }
 
-async fn read(request: Request) -> Asked {
+async fn read(request: Request) -> RecordedRequest {
     let (parts, body) = request.into_parts();
     let body: Bytes = body.collect().await.unwrap().to_bytes();
     let content_type = parts.headers.get(header::CONTENT_TYPE).map(|kind| kind.to_str().unwrap()).unwrap_or_default();
     let query = parts.uri.query().unwrap_or_default().split('&').filter_map(|pair| pair.split_once('='));
-    Asked {
-        what: format!("{} {}", parts.method, parts.uri.path()),
+    RecordedRequest {
+        method_and_path: format!("{} {}", parts.method, parts.uri.path()),
         query: query.map(|(key, value)| (key.to_owned(), decode(value))).collect(),
         content_type: content_type.to_owned(),
         body: serde_json::from_slice(&body).unwrap_or_default(),

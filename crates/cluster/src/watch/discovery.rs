@@ -23,21 +23,21 @@ use super::{Health, Sink, Watches};
 use crate::watch;
 
 /// Lookup interval for a kind that is not served, which bounds how soon a new CRD is found. Lookups are cheap.
-const LOOK_FOR: Duration = Duration::from_secs(30);
+const MISSING_KIND_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Lookup interval for a served kind. Versions are removed over months, and a failing watch triggers an earlier lookup.
-const LOOK_AGAIN: Duration = Duration::from_mins(5);
+const SERVED_KIND_INTERVAL: Duration = Duration::from_mins(5);
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A kind as the API server currently serves it.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Served {
+pub struct ServedKind {
     resource: ApiResource,
     namespaced: bool,
 }
 
-impl Served {
+impl ServedKind {
     /// Describes a built-in, namespaced kind.
     pub fn built_in<K>() -> Self
     where
@@ -72,9 +72,9 @@ impl Served {
 }
 
 #[cfg(any(test, feature = "testing"))]
-impl Served {
+impl ServedKind {
     /// Describes a namespaced kind with this version and plural.
-    pub fn of(kind: &GroupKind, version: &str, plural: &str) -> Self {
+    pub fn new(kind: &GroupKind, version: &str, plural: &str) -> Self {
         let gvk = GroupVersionKind::gvk(&kind.group, version, &kind.kind);
         Self { resource: ApiResource::from_gvk_with_plural(&gvk, plural), namespaced: true }
     }
@@ -82,11 +82,11 @@ impl Served {
 
 /// The kinds that discovery has found. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub struct Resources(Arc<RwLock<HashMap<GroupKind, Served>>>);
+pub struct Resources(Arc<RwLock<HashMap<GroupKind, ServedKind>>>);
 
 impl Resources {
     /// Returns the kind, if it is served.
-    pub fn of(&self, kind: &GroupKind) -> Option<Served> {
+    pub fn get(&self, kind: &GroupKind) -> Option<ServedKind> {
         self.0.read().get(kind).cloned()
     }
 
@@ -96,7 +96,7 @@ impl Resources {
     }
 
     /// Records how the kind is served, or that it is not.
-    pub fn set(&self, kind: &GroupKind, served: Option<Served>) {
+    pub fn set(&self, kind: &GroupKind, served: Option<ServedKind>) {
         let mut all = self.0.write();
         match served {
             Some(served) => all.insert(kind.clone(), served),
@@ -107,14 +107,14 @@ impl Resources {
 
 /// A kind to discover and watch.
 #[derive(Clone, Debug)]
-pub struct Followed {
+pub struct WatchedKind {
     kind: GroupKind,
     version: Option<&'static str>,
     purpose: Option<&'static str>,
     config: watcher::Config,
 }
 
-impl Followed {
+impl WatchedKind {
     /// Pins the kind to one version, because other versions can have different semantics. A kind that is served only in
     /// other versions is treated as not served.
     pub fn only_in(kind: GroupKind, version: &'static str) -> Self {
@@ -123,13 +123,13 @@ impl Followed {
 
     /// Sets a field selector, a page size, and a purpose that distinguishes this watch from others of the same kind.
     #[must_use]
-    pub fn listed(self, purpose: &'static str, fields: Option<&str>, page: u32) -> Self {
+    pub fn with_list_options(self, purpose: &'static str, fields: Option<&str>, page: u32) -> Self {
         let config = watcher::Config { field_selector: fields.map(str::to_owned), ..self.config }.page_size(page);
         Self { purpose: Some(purpose), config, ..self }
     }
 }
 
-impl From<GroupKind> for Followed {
+impl From<GroupKind> for WatchedKind {
     /// Uses the API server's preferred version.
     fn from(kind: GroupKind) -> Self {
         Self { kind, version: None, purpose: None, config: watcher::Config::default() }
@@ -140,7 +140,7 @@ impl From<GroupKind> for Followed {
 pub fn follow<V: Send + 'static>(
     watches: &Watches,
     resources: Resources,
-    kind: impl Into<Followed>,
+    kind: impl Into<WatchedKind>,
     project: impl Fn(&DynamicObject) -> V + Clone + Send + Sync + 'static,
     sink: impl Sink<V> + Clone + Sync + 'static,
 ) -> Health {
@@ -151,7 +151,7 @@ pub fn follow<V: Send + 'static>(
 }
 
 /// Tracks whether a kind is served, without watching its objects. Ready once that is known.
-pub fn track_served(watches: &Watches, resources: Resources, kind: impl Into<Followed>) -> Health {
+pub fn track_served(watches: &Watches, resources: Resources, kind: impl Into<WatchedKind>) -> Health {
     let discovery = KindDiscovery::new(watches, resources, kind.into());
     let health = discovery.health.clone();
     watches.tasks.spawn("API discovery", discovery.track_served());
@@ -170,7 +170,7 @@ struct KindDiscovery {
 }
 
 impl KindDiscovery {
-    fn new(watches: &Watches, resources: Resources, followed: Followed) -> Self {
+    fn new(watches: &Watches, resources: Resources, followed: WatchedKind) -> Self {
         let purpose = followed.purpose.map(|purpose| format!(" for {purpose}")).unwrap_or_default();
         let what: Arc<str> = format!("{}{purpose}", followed.kind).into();
         Self {
@@ -190,14 +190,14 @@ impl KindDiscovery {
             let pause = match self.look_up().await {
                 Ok(served) => {
                     pauses = watch::backoff();
-                    let pause = if served.is_some() { LOOK_AGAIN } else { LOOK_FOR };
+                    let pause = if served.is_some() { SERVED_KIND_INTERVAL } else { MISSING_KIND_INTERVAL };
                     self.resources.set(&self.kind, served);
-                    self.health.absent();
+                    self.health.mark_absent();
                     pause
                 }
                 Err(problem) => {
-                    self.health.note(&format!("API discovery failed: {problem}"), false);
-                    pauses.next().unwrap_or(LOOK_FOR)
+                    self.health.report_error(&format!("API discovery failed: {problem}"), false);
+                    pauses.next().unwrap_or(MISSING_KIND_INTERVAL)
                 }
             };
             tokio::select! {
@@ -213,7 +213,7 @@ impl KindDiscovery {
         P: Fn(&DynamicObject) -> V + Clone + Send + Sync + 'static,
         S: Sink<V> + Clone + 'static,
     {
-        let mut served: Option<Served> = None;
+        let mut served: Option<ServedKind> = None;
         let mut pauses = watch::backoff();
         while !self.stop.is_cancelled() {
             let pause = match self.look_up().await {
@@ -223,7 +223,7 @@ impl KindDiscovery {
                     served = Some(now);
                     Duration::ZERO
                 }
-                Ok(Some(_)) => LOOK_AGAIN,
+                Ok(Some(_)) => SERVED_KIND_INTERVAL,
                 Ok(None) => {
                     if served.take().is_some() {
                         tracing::warn!(
@@ -234,12 +234,12 @@ impl KindDiscovery {
                         self.resources.set(&self.kind, None);
                     }
                     sink.replace(Vec::new());
-                    self.health.absent();
-                    LOOK_FOR
+                    self.health.mark_absent();
+                    MISSING_KIND_INTERVAL
                 }
                 Err(problem) => {
-                    self.health.note(&format!("API discovery failed: {problem}"), false);
-                    pauses.next().unwrap_or(LOOK_FOR)
+                    self.health.report_error(&format!("API discovery failed: {problem}"), false);
+                    pauses.next().unwrap_or(MISSING_KIND_INTERVAL)
                 }
             };
             let Some(now) = &served else {
@@ -266,13 +266,13 @@ impl KindDiscovery {
     }
 
     /// Waits until discovery returns something other than `served`.
-    async fn changed(&self, served: &Served) {
+    async fn changed(&self, served: &ServedKind) {
         let mut waited = Duration::ZERO;
         loop {
-            tokio::time::sleep(LOOK_FOR).await;
-            waited += LOOK_FOR;
+            tokio::time::sleep(MISSING_KIND_INTERVAL).await;
+            waited += MISSING_KIND_INTERVAL;
             // If the watch is failing, the kind may have been removed, so check early.
-            if waited < LOOK_AGAIN && !self.health.is_failing() {
+            if waited < SERVED_KIND_INTERVAL && !self.health.is_failing() {
                 continue;
             }
             waited = Duration::ZERO;
@@ -282,7 +282,7 @@ impl KindDiscovery {
                 // Confirm with a second lookup. An API server that is starting or upgrading can briefly omit the
                 // kind, and the state of every pod whose rule reads it would become unknown.
                 Ok(None) => {
-                    tokio::time::sleep(LOOK_FOR).await;
+                    tokio::time::sleep(MISSING_KIND_INTERVAL).await;
                     if matches!(self.look_up().await, Ok(None)) {
                         return;
                     }
@@ -292,7 +292,7 @@ impl KindDiscovery {
         }
     }
 
-    async fn look_up(&self) -> Result<Option<Served>, String> {
+    async fn look_up(&self) -> Result<Option<ServedKind>, String> {
         match tokio::time::timeout(LOOKUP_TIMEOUT, look_up_in(&self.client, &self.kind, self.version)).await {
             Ok(Ok(served)) => Ok(served),
             Ok(Err(error)) => Err(crate::client::describe(&error)),
@@ -302,12 +302,12 @@ impl KindDiscovery {
 }
 
 /// Looks up a kind in its group's versions, starting with the preferred version.
-pub async fn look_up(client: &Client, kind: &GroupKind) -> kube::Result<Option<Served>> {
+pub async fn look_up(client: &Client, kind: &GroupKind) -> kube::Result<Option<ServedKind>> {
     look_up_in(client, kind, None).await
 }
 
 /// Looks up a kind, restricted to the version `only` if that is set.
-async fn look_up_in(client: &Client, kind: &GroupKind, only: Option<&str>) -> kube::Result<Option<Served>> {
+async fn look_up_in(client: &Client, kind: &GroupKind, only: Option<&str>) -> kube::Result<Option<ServedKind>> {
     let versions: Vec<String> = if kind.group.is_empty() {
         client.list_core_api_versions().await?.versions
     } else {
@@ -332,7 +332,7 @@ async fn look_up_in(client: &Client, kind: &GroupKind, only: Option<&str>) -> ku
         let found = resources.into_iter().find(|one| *one.kind == *kind.kind && !one.name.contains('/'));
         if let Some(found) = found {
             let resource = ApiResource::from_gvk_with_plural(&gvk, &found.name);
-            return Ok(Some(Served { resource, namespaced: found.namespaced }));
+            return Ok(Some(ServedKind { resource, namespaced: found.namespaced }));
         }
     }
     Ok(None)

@@ -9,53 +9,51 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use thiserror::Error;
-use webhook_certs::Files;
+use webhook_certs::TlsFiles;
 
 /// How often the files are read. The kubelet takes up to two minutes to update a mounted Secret, so polling faster
 /// gains nothing.
 pub const POLL: Duration = Duration::from_secs(10);
 
 /// Maximum number of re-reads. The kubelet's updates are a minute apart, so more changes indicate another writer.
-const READS: usize = 4;
+const MAX_REREADS: usize = 4;
 
 /// A failure to read the certificate files.
 #[derive(Debug, Error)]
 pub enum ReadError {
     /// A file cannot be read.
     #[error("cannot read {path}: {source}; mount the Secret with tls.crt, tls.key and ca.crt in that directory")]
-    Unreadable {
-        path: PathBuf,
-        source: std::io::Error,
-    },
+    Unreadable { path: PathBuf, source: std::io::Error },
     /// The files change faster than they can be read.
     #[error("the certificate files in {folder} changed on every read; update all of them in one atomic operation")]
-    Changing {
-        folder: PathBuf,
-    },
+    Changing { folder: PathBuf },
 }
 
 /// Reads a consistent set of `tls.crt`, `tls.key` and `ca.crt`. A missing `ca.crt` is read as empty, and the validation
 /// of the key pair decides whether that is acceptable.
-pub fn files(folder: &Path) -> Result<Files, ReadError> {
+pub fn read_files(folder: &Path) -> Result<TlsFiles, ReadError> {
     let once = || {
         let authorities = match read(folder, "ca.crt") {
             Err(ReadError::Unreadable { source, .. }) if source.kind() == ErrorKind::NotFound => Vec::new(),
             found => found?,
         };
-        Ok(Files { certificate: read(folder, "tls.crt")?, key: read(folder, "tls.key")?, authorities })
+        Ok(TlsFiles { certificate: read(folder, "tls.crt")?, key: read(folder, "tls.key")?, authorities })
     };
-    agreed(folder, once)
+    read_until_stable(folder, once)
 }
 
 /// Reads `ca.crt`.
-pub fn authorities(folder: &Path) -> Result<Vec<u8>, ReadError> {
+pub fn read_ca_bundle(folder: &Path) -> Result<Vec<u8>, ReadError> {
     read(folder, "ca.crt")
 }
 
 /// Calls `once` until two consecutive results are equal.
-fn agreed<T: PartialEq>(folder: &Path, mut once: impl FnMut() -> Result<T, ReadError>) -> Result<T, ReadError> {
+fn read_until_stable<T: PartialEq>(
+    folder: &Path,
+    mut once: impl FnMut() -> Result<T, ReadError>,
+) -> Result<T, ReadError> {
     let mut last = once()?;
-    for _ in 0..READS {
+    for _ in 0..MAX_REREADS {
         let next = once()?;
         if next == last {
             return Ok(next);

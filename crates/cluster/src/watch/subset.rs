@@ -3,7 +3,7 @@
 //! A full Pod decodes to tens of kilobytes, but decisions read only a few fields. These types make the decoder skip the
 //! rest. They inherit the group, version and paths of the full types.
 
-use belay_decide::steer::TEMPLATE_HASH_LABEL;
+use belay_decide::node_affinity::TEMPLATE_HASH_LABEL;
 use belay_decide::view::handover::SLOT_ANNOTATION;
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet, StatefulSet};
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
@@ -89,12 +89,12 @@ pub struct NodeSubset {
 #[derive(Deserialize, Clone, Debug, Default)]
 pub(crate) struct NodeStatus {
     #[serde(default)]
-    pub(crate) conditions: Vec<WordedCondition>,
+    pub(crate) conditions: Vec<ConditionWithMessage>,
 }
 
 /// A condition that includes its message.
 #[derive(Deserialize, Clone, Debug)]
-pub(crate) struct WordedCondition {
+pub(crate) struct ConditionWithMessage {
     #[serde(rename = "type")]
     pub(crate) type_: String,
     pub(crate) status: String,
@@ -138,7 +138,7 @@ pub struct ReplicaSetSubset {
 #[derive(Deserialize, Clone, Debug, Default)]
 pub(crate) struct ReplicaSetStatus {
     #[serde(default)]
-    pub(crate) conditions: Vec<WordedCondition>,
+    pub(crate) conditions: Vec<ConditionWithMessage>,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
@@ -243,7 +243,7 @@ pub(crate) struct DeploymentStatus {
     #[serde(default)]
     pub(crate) available_replicas: i32,
     #[serde(default)]
-    pub(crate) conditions: Vec<WordedCondition>,
+    pub(crate) conditions: Vec<ConditionWithMessage>,
 }
 
 /// A StatefulSet.

@@ -4,12 +4,12 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use serde_json::json;
 
 use super::*;
-use crate::testing::{ApiServer, Asked, Reply};
+use crate::testing::{ApiServer, RecordedRequest, Reply};
 
 /// A sink that counts the lists it receives.
-struct Lists(Arc<AtomicUsize>);
+struct ListCounter(Arc<AtomicUsize>);
 
-impl Sink<()> for Lists {
+impl Sink<()> for ListCounter {
     fn replace(&mut self, _: Vec<()>) {
         self.0.fetch_add(1, Ordering::SeqCst);
     }
@@ -20,21 +20,21 @@ impl Sink<()> for Lists {
 }
 
 #[tokio::test]
-async fn a_watch_that_failed_once_and_then_says_nothing_is_not_taken_for_failing_for_ever() {
+async fn silent_watch_recovers_after_one_failure() {
     let watches = AtomicUsize::new(0);
-    let api = ApiServer::start(move |asked: &Asked| {
+    let api = ApiServer::start(move |asked: &RecordedRequest| {
         let is_watch = asked.query.contains_key("watch");
         match (is_watch, if is_watch { watches.fetch_add(1, Ordering::SeqCst) } else { 0 }) {
             (false, _) => Reply::Json(json!({"kind": "ConfigMapList", "apiVersion": "v1",
                 "metadata": {"resourceVersion": "1"}, "items": []})),
             (true, 0) => Reply::Status(500, "storage is (re)initializing"),
-            (true, _) => Reply::Silence,
+            (true, _) => Reply::Hang,
         }
     })
     .await;
     let (health, stop, lists) = (Health::new("things", Gauge::default()), CancellationToken::new(), Arc::default());
     let maps: Api<ConfigMap> = Api::all(api.client.clone());
-    let sink = Lists(Arc::clone(&lists));
+    let sink = ListCounter(Arc::clone(&lists));
     let config = watcher::Config::default();
     let task = tokio::spawn(run(maps, config, |_| Some(()), sink, health.clone(), stop.clone()));
     while lists.load(Ordering::SeqCst) < 2 || health.is_failing() {
@@ -46,27 +46,27 @@ async fn a_watch_that_failed_once_and_then_says_nothing_is_not_taken_for_failing
 }
 
 #[test]
-fn pauses_grow_to_their_bound_and_stay_there() {
+fn backoff_grows_to_maximum_and_stays_there() {
     let pauses: Vec<_> = backoff().take(20).collect();
     assert!(pauses[0] >= MIN_BACKOFF && pauses[0] <= MIN_BACKOFF * 2, "{pauses:?}");
     assert!(pauses[10..].iter().all(|pause| (MAX_BACKOFF..=MAX_BACKOFF * 2).contains(pause)), "{pauses:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_watch_that_has_worked_is_not_refused_by_an_api_server_that_starts() {
+async fn synced_watch_ignores_brief_denial_during_api_server_start() {
     let health = Health::new("things", Gauge::default());
-    health.note("missing permission", true);
-    assert_eq!(health.refusal().as_deref(), Some("missing permission"), "the watch has never synced");
-    health.synced();
+    health.report_error("missing permission", true);
+    assert_eq!(health.access_error().as_deref(), Some("missing permission"), "the watch has never synced");
+    health.mark_synced();
     for _outage in 0..2 {
-        health.note("connection refused", false);
-        tokio::time::advance(2 * LASTING).await;
-        health.note("missing permission", true);
-        assert_eq!((health.refusal(), health.is_current()), (None, false));
-        health.recovered();
+        health.report_error("connection refused", false);
+        tokio::time::advance(2 * PERSISTENT_AFTER).await;
+        health.report_error("missing permission", true);
+        assert_eq!((health.access_error(), health.is_current()), (None, false));
+        health.clear_error();
     }
-    health.note("missing permission", true);
-    tokio::time::advance(LASTING).await;
-    health.note("missing permission", true);
-    assert_eq!(health.refusal().as_deref(), Some("missing permission"), "the permission was revoked");
+    health.report_error("missing permission", true);
+    tokio::time::advance(PERSISTENT_AFTER).await;
+    health.report_error("missing permission", true);
+    assert_eq!(health.access_error().as_deref(), Some("missing permission"), "the permission was revoked");
 }

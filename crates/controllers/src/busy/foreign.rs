@@ -14,30 +14,30 @@ use super::Controller;
 use belay_cluster::cache::index::PodKey;
 
 /// With this many affected pods, the likely cause is a pod template and not a manual edit.
-const MANY: i64 = 3;
+const REPORT_THRESHOLD: i64 = 3;
 
 /// A rule index and the key of one of its hints.
 type Hint = (usize, Key);
 
 /// The hints that Belay does not own, by pod and by hint.
 #[derive(Default)]
-pub(super) struct Tally {
-    of_pods: HashMap<PodKey, Vec<Hint>>,
+pub(super) struct ForeignHints {
+    by_pod: HashMap<PodKey, Vec<Hint>>,
     counts: HashMap<Hint, Count>,
 }
 
 #[derive(Default)]
 struct Count {
     pods: i64,
-    is_told: bool,
+    is_reported: bool,
 }
 
 impl Controller {
     /// Records the hints on `pod` that Belay does not own. `rule` is `None` if no rule governs the pod.
     pub(super) fn count_foreign(&self, pod: &PodKey, rule: Option<usize>, keys: &[Key]) {
         let now: Vec<Hint> = keys.iter().filter_map(|key| Some((rule?, key.clone()))).collect();
-        let mut tally = self.remembered.foreign.lock();
-        let before = tally.of_pods.remove(pod).unwrap_or_default();
+        let mut tally = self.state.foreign.lock();
+        let before = tally.by_pod.remove(pod).unwrap_or_default();
         let gone = before.iter().filter(|hint| !now.contains(hint)).map(|hint| (hint, -1));
         let come = now.iter().filter(|hint| !before.contains(hint)).map(|hint| (hint, 1));
         for (hint, change) in gone.chain(come) {
@@ -45,20 +45,20 @@ impl Controller {
             let count = tally.counts.entry(hint.clone()).or_default();
             count.pods += change;
             self.shared.metrics.foreign_hints(&rule.spec.name, hint.1.name(), count.pods);
-            if count.pods >= MANY && !count.is_told {
-                count.is_told = true;
+            if count.pods >= REPORT_THRESHOLD && !count.is_reported {
+                count.is_reported = true;
                 self.report_foreign_hint(&rule.spec.name, hint.1.name(), pod);
             }
         }
         if !now.is_empty() {
-            tally.of_pods.insert(pod.clone(), now);
+            tally.by_pod.insert(pod.clone(), now);
         }
     }
 
     fn report_foreign_hint(&self, rule: &str, hint: &str, pod: &PodKey) {
         tracing::warn!(rule, hint, %pod, "cannot manage a hint that was set outside Belay on several pods");
         let note = format!(
-            "Busy rule {rule} cannot manage {hint} on {MANY} or more pods, such as {pod}, because it was set outside \
+            "Busy rule {rule} cannot manage {hint} on {REPORT_THRESHOLD} or more pods, such as {pod}, because it was set outside \
              Belay. Its value does not change when the pods become busy or idle. Remove it from the pod template, or \
              disable this hint in the rule"
         );

@@ -10,7 +10,7 @@ use super::*;
 use belay_cluster::cache::index::{BusyPodSink, Index, IndexSink, OwnerSink};
 use belay_cluster::project;
 use belay_cluster::settings::Settings;
-use belay_cluster::testing::{self, ApiServer, Asked, Reply};
+use belay_cluster::testing::{self, ApiServer, RecordedRequest, Reply};
 use belay_cluster::watch::subset::PodSubset;
 use belay_cluster::watch::{Health, Sink as _};
 
@@ -52,8 +52,8 @@ impl Stored {
         pod.clone()
     }
 
-    fn answer(&self, asked: &Asked) -> Reply {
-        match asked.what.as_str() {
+    fn answer(&self, asked: &RecordedRequest) -> Reply {
+        match asked.method_and_path.as_str() {
             GET | PATCH if self.get().is_null() => Reply::Status(404, "pods \"w\" not found"),
             GET => Reply::Json(self.get()),
             PATCH => {
@@ -78,10 +78,10 @@ impl Stored {
     }
 }
 
-struct Stage {
+struct Fixture {
     api: ApiServer,
     stored: Stored,
-    work: Controller,
+    controller: Controller,
 }
 
 fn key() -> PodKey {
@@ -117,18 +117,18 @@ fn retire_hold() -> belay_api::EvictionHold {
     serde_json::from_value(hold).unwrap()
 }
 
-async fn stage(pod: Value) -> Stage {
-    stage_with(pod, "", RuleHealth::default()).await
+async fn fixture(pod: Value) -> Fixture {
+    fixture_with(pod, "", RuleHealth::default()).await
 }
 
-async fn stage_with(pod: Value, more: &str, rule_health: RuleHealth) -> Stage {
+async fn fixture_with(pod: Value, more: &str, rule_health: RuleHealth) -> Fixture {
     let stored = Stored(Arc::new(Mutex::new(pod)));
     let answering = stored.clone();
     let api = ApiServer::start(move |asked| answering.answer(asked)).await;
     let rules = RULES.replace('\n', "\n    ");
     let config = testing::config(&format!("{more}\nbusyHints:\n  enabled: true\n  rules:\n    {rules}"));
     let (rules, selects) = config.busy_hints.compile().unwrap();
-    let (index, dirty) = Index::following(rules);
+    let (index, dirty) = Index::with_dirty_tracking(rules);
     let (applier, leadership, metrics) =
         testing::leading_applier(&api, api.resources(&[("ci.example", "Runner")]).await, None);
     let shared = Shared {
@@ -136,7 +136,7 @@ async fn stage_with(pod: Value, more: &str, rule_health: RuleHealth) -> Stage {
         index,
         dirty,
         applier,
-        settings: Arc::new(ArcSwap::from_pointee(Settings::of(&config, "belay-system"))),
+        settings: Arc::new(ArcSwap::from_pointee(Settings::from_config(&config, "belay-system"))),
         leadership,
         metrics,
         health: Vec::new(),
@@ -147,19 +147,19 @@ async fn stage_with(pod: Value, more: &str, rule_health: RuleHealth) -> Stage {
         selects,
         rule_health,
         own_pod: OwnPod::default(),
-        written: Written::default(),
-        remembered: ControllerState::default(),
+        pending_writes: PendingWrites::default(),
+        state: ControllerState::default(),
     };
-    Stage { api, stored, work }
+    Fixture { api, stored, controller: work }
 }
 
-impl Stage {
+impl Fixture {
     fn index(&self) -> Index {
-        self.work.shared.index.clone()
+        self.controller.shared.index.clone()
     }
 
     /// Delivers the stored pod through the all-pods watch and its rule's watch.
-    fn see(&self) {
+    fn sync_pod(&self) {
         let pod = self.stored.get();
         let rule = match pod["metadata"]["labels"]["app"].as_str() {
             Some("plain") => Some(PLAIN),
@@ -174,7 +174,7 @@ impl Stage {
         }
     }
 
-    fn see_owner(&self, busy: bool) {
+    fn sync_owner(&self, busy: bool) {
         let owner = json!({"apiVersion": "ci.example/v2", "kind": "Runner",
             "metadata": {"namespace": "ci", "name": "r", "uid": "r-1"}, "status": {"busy": busy}});
         let mut sink = OwnerSink { index: self.index(), kind: GroupKind::new("ci.example", "Runner") };
@@ -185,13 +185,13 @@ impl Stage {
     /// Reconciles once. Returns the API requests and the requeue delay in seconds.
     async fn reconcile(&self) -> (Vec<String>, Option<i64>) {
         let before = Clock::wall();
-        let wake = self.work.reconcile(&key()).await;
-        let asked = self.api.asked().into_iter().map(|asked| asked.what).collect();
+        let wake = self.controller.reconcile(&key()).await;
+        let asked = self.api.take_requests().into_iter().map(|asked| asked.method_and_path).collect();
         (asked, wake.map(|at| at.duration_since(before).as_secs_f64().round() as i64))
     }
 
     fn metric(&self, name: &str) -> Option<String> {
-        let text = self.work.shared.metrics.encode().unwrap();
+        let text = self.controller.shared.metrics.encode().unwrap();
         text.lines().find_map(|line| Some(line.strip_prefix(name)?.trim().to_owned()))
     }
 
@@ -200,22 +200,22 @@ impl Stage {
     }
 }
 
-fn nothing() -> Vec<String> {
+fn no_requests() -> Vec<String> {
     Vec::new()
 }
 
 #[tokio::test]
-async fn hints_follow_what_a_pod_does_by_one_patch_each_time_and_none_in_between() {
-    let stage = stage(pod("plain", &json!({}))).await;
-    stage.see();
+async fn each_state_change_updates_hints_with_one_patch() {
+    let stage = fixture(pod("plain", &json!({}))).await;
+    stage.sync_pod();
     assert_eq!(stage.reconcile().await, (vec![PATCH.into()], None), "a pod that was there before the rule");
     assert_eq!(stage.stored.get()["metadata"]["annotations"], idle());
     assert_eq!(stage.counted("plain", "Idle").as_deref(), Some("1"));
-    stage.see();
-    assert_eq!(stage.reconcile().await, (nothing(), None));
+    stage.sync_pod();
+    assert_eq!(stage.reconcile().await, (no_requests(), None));
 
     stage.stored.write(&json!({"metadata": {"annotations": {"work": ""}}}));
-    stage.see();
+    stage.sync_pod();
     assert_eq!(stage.reconcile().await.0, [PATCH], "marked busy immediately");
     let meta = stage.stored.get()["metadata"].clone();
     assert_eq!((&meta["annotations"][SAFE], &meta["labels"]["belay.dev/busy"]), (&json!("false"), &json!("true")));
@@ -223,7 +223,7 @@ async fn hints_follow_what_a_pod_does_by_one_patch_each_time_and_none_in_between
         (stage.counted("plain", "Busy").as_deref(), stage.counted("plain", "Idle").as_deref()),
         (Some("1"), Some("0"))
     );
-    stage.see();
+    stage.sync_pod();
     let (asked, wake) = stage.reconcile().await;
     let six_hours = 6 * 3600;
     assert!(
@@ -232,153 +232,153 @@ async fn hints_follow_what_a_pod_does_by_one_patch_each_time_and_none_in_between
     );
 
     stage.stored.write(&json!({"metadata": {"annotations": {"work": null}}}));
-    stage.see();
-    assert_eq!(stage.reconcile().await, (nothing(), Some(15)), "idle only after the debounce");
+    stage.sync_pod();
+    assert_eq!(stage.reconcile().await, (no_requests(), Some(15)), "idle only after the debounce");
 }
 
 #[tokio::test]
-async fn a_pod_is_left_alone_until_our_own_write_is_seen() {
-    let stage = stage(pod("plain", &json!({}))).await;
-    stage.see();
+async fn pod_is_skipped_until_cache_reflects_write() {
+    let stage = fixture(pod("plain", &json!({}))).await;
+    stage.sync_pod();
     stage.reconcile().await;
     for _ in 0..3 {
-        assert_eq!(stage.reconcile().await, (nothing(), Some(2)), "another patch would conflict");
+        assert_eq!(stage.reconcile().await, (no_requests(), Some(2)), "another patch would conflict");
     }
-    stage.see();
-    assert_eq!(stage.reconcile().await, (nothing(), None));
+    stage.sync_pod();
+    assert_eq!(stage.reconcile().await, (no_requests(), None));
 }
 
 #[tokio::test]
-async fn somebody_elses_write_in_between_is_met_by_a_new_look() {
-    let stage = stage(pod("plain", &json!({}))).await;
-    stage.see();
+async fn write_conflict_requeues_pod() {
+    let stage = fixture(pod("plain", &json!({}))).await;
+    stage.sync_pod();
     stage.stored.write(&json!({"metadata": {"annotations": {"note": "x"}}}));
     assert_eq!(stage.reconcile().await, (vec![PATCH.into()], Some(2)));
     assert_eq!(stage.stored.get()["metadata"]["annotations"], json!({"note": "x"}), "nothing was written");
-    stage.see();
+    stage.sync_pod();
     assert_eq!(stage.reconcile().await, (vec![PATCH.into()], None));
     assert_eq!(stage.stored.get()["metadata"]["annotations"][SAFE], "true");
 }
 
 #[tokio::test]
-async fn a_hint_that_somebody_changed_is_theirs_and_counted_once_that_is_written() {
+async fn changed_hint_is_yielded_and_counted_after_patch() {
     let changed = json!({SAFE: "false", MANAGED: format!("{{\"{SAFE}\":\"true\"}}")});
-    let stage = stage(pod("plain", &changed)).await;
-    stage.see();
+    let stage = fixture(pod("plain", &changed)).await;
+    stage.sync_pod();
     stage.stored.write(&json!({"metadata": {"annotations": {"note": "x"}}}));
     stage.reconcile().await;
     assert_eq!(stage.metric("belay_hint_conflicts_total").as_deref(), Some("0"), "it was not written");
-    stage.see();
+    stage.sync_pod();
     stage.reconcile().await;
     assert_eq!(stage.stored.get()["metadata"]["annotations"], json!({SAFE: "false", "note": "x"}));
     assert_eq!(stage.metric("belay_hint_conflicts_total").as_deref(), Some("1"));
-    stage.see();
-    assert_eq!(stage.reconcile().await, (nothing(), None), "the hint is not overwritten");
+    stage.sync_pod();
+    assert_eq!(stage.reconcile().await, (no_requests(), None), "the hint is not overwritten");
 }
 
 #[tokio::test]
-async fn what_a_rule_cannot_see_is_not_acted_on_and_other_rules_go_on() {
+async fn unsynced_rule_is_skipped_and_other_rules_continue() {
     let blind = Health::new("Runner.ci.example", Gauge::default());
     let health = RuleHealth { pods: Vec::new(), inputs: vec![Vec::new(), vec![blind.clone()]] };
-    let stage = stage_with(pod("runner", &idle()), "", health).await;
-    stage.see();
-    assert_eq!(stage.reconcile().await, (nothing(), Some(30)), "the owner is not known to be missing");
-    blind.absent();
-    stage.see_owner(true);
+    let stage = fixture_with(pod("runner", &idle()), "", health).await;
+    stage.sync_pod();
+    assert_eq!(stage.reconcile().await, (no_requests(), Some(30)), "the owner is not known to be missing");
+    blind.mark_absent();
+    stage.sync_owner(true);
     assert_eq!(stage.reconcile().await.0, [PATCH]);
 
     let blind = Health::new("Runner.ci.example", Gauge::default());
     let health = RuleHealth { pods: Vec::new(), inputs: vec![Vec::new(), vec![blind]] };
-    let plain = stage_with(pod("plain", &json!({})), "", health).await;
-    plain.see();
+    let plain = fixture_with(pod("plain", &json!({})), "", health).await;
+    plain.sync_pod();
     assert_eq!(plain.reconcile().await.0, [PATCH]);
 }
 
 #[tokio::test]
-async fn what_is_left_on_a_pod_that_no_rule_governs_is_taken_off() {
+async fn hints_are_removed_from_ungoverned_pod() {
     let mut left = pod(
         "none",
         &json!({SAFE: "true", "karpenter.sh/do-not-disrupt": "true",
         MANAGED: format!("{{\"{SAFE}\":\"true\",\"label:belay.dev/busy\":\"true\"}}")}),
     );
     left["metadata"]["labels"]["belay.dev/busy"] = json!("true");
-    let stage = stage(left).await;
-    stage.see();
+    let stage = fixture(left).await;
+    stage.sync_pod();
     assert_eq!(stage.reconcile().await, (vec![GET.into(), PATCH.into()], None));
     let meta = stage.stored.get()["metadata"].clone();
     assert_eq!(meta["annotations"], json!({"karpenter.sh/do-not-disrupt": "true"}), "not owned by Belay");
     assert_eq!(meta["labels"], json!({"app": "none"}));
     // The watch has not delivered the patch yet.
     assert_eq!(stage.reconcile().await, (vec![GET.into()], None));
-    stage.see();
-    assert_eq!(stage.reconcile().await, (nothing(), None));
+    stage.sync_pod();
+    assert_eq!(stage.reconcile().await, (no_requests(), None));
 }
 
 #[tokio::test]
-async fn a_pod_that_a_rule_selects_is_nobodys_leftover_though_its_watch_is_late() {
-    let stage = stage(pod("none", &idle())).await;
-    stage.see();
+async fn selected_pod_keeps_hints_when_rule_watch_lags() {
+    let stage = fixture(pod("none", &idle())).await;
+    stage.sync_pod();
     stage.stored.write(&json!({"metadata": {"labels": {"app": "plain"}}}));
     assert_eq!(stage.reconcile().await, (vec![GET.into()], Some(2)));
     assert_eq!(stage.stored.get()["metadata"]["annotations"], idle());
 
     let excluded =
-        stage_with(pod("none", &idle()), "evictionHold: {excludedNamespaces: [ci]}", RuleHealth::default()).await;
-    excluded.see();
+        fixture_with(pod("none", &idle()), "evictionHold: {excludedNamespaces: [ci]}", RuleHealth::default()).await;
+    excluded.sync_pod();
     excluded.stored.write(&json!({"metadata": {"labels": {"app": "plain"}}}));
     assert_eq!(excluded.reconcile().await, (vec![GET.into(), PATCH.into()], None), "its namespace is excluded");
 
-    let gone = self::stage(pod("none", &idle())).await;
-    gone.see();
+    let gone = self::fixture(pod("none", &idle())).await;
+    gone.sync_pod();
     *gone.stored.0.lock() = Value::Null;
     assert_eq!(gone.reconcile().await, (vec![GET.into()], None));
 }
 
 #[tokio::test]
-async fn an_idle_pods_owner_is_deleted_once_for_its_hold() {
-    let stage = stage(pod("runner", &idle())).await;
-    stage.see();
-    stage.see_owner(false);
+async fn retire_hold_deletes_idle_pod_owner_once() {
+    let stage = fixture(pod("runner", &idle())).await;
+    stage.sync_pod();
+    stage.sync_owner(false);
     IndexSink(stage.index()).apply(project::hold(&retire_hold()));
     let (asked, _) = stage.reconcile().await;
     assert_eq!(asked[0], DELETE_OWNER);
     assert!(asked[1].starts_with("PATCH /apis/belay.dev/v1alpha1/namespaces/ci/evictionholds/"), "{asked:?}");
-    assert_eq!(stage.reconcile().await.0, nothing(), "waits for the cache to reflect the hold update");
+    assert_eq!(stage.reconcile().await.0, no_requests(), "waits for the cache to reflect the hold update");
     let mut taken_up = retire_hold();
     taken_up.metadata.resource_version = Some("2".into());
     taken_up.status = Some(serde_json::from_value(json!({"phase": "Active", "reason": "OwnerRetiring"})).unwrap());
     IndexSink(stage.index()).apply(project::hold(&taken_up));
-    assert_eq!(stage.reconcile().await.0, nothing());
+    assert_eq!(stage.reconcile().await.0, no_requests());
 }
 
 #[tokio::test]
-async fn with_the_lead_goes_what_was_counted_and_remembered() {
-    let stage = stage(pod("plain", &json!({"work": ""}))).await;
-    stage.see();
+async fn losing_leadership_clears_metrics_and_state() {
+    let stage = fixture(pod("plain", &json!({"work": ""}))).await;
+    stage.sync_pod();
     stage.reconcile().await;
     assert_eq!(stage.counted("plain", "Busy").as_deref(), Some("1"));
-    assert!(!stage.work.remembered.memories.lock().is_empty());
-    stage.work.observe(false);
+    assert!(!stage.controller.state.memories.lock().is_empty());
+    stage.controller.observe(false);
     assert_eq!(stage.counted("plain", "Busy"), None);
-    assert!(stage.work.remembered.memories.lock().is_empty());
-    stage.work.observe(true);
-    stage.see();
+    assert!(stage.controller.state.memories.lock().is_empty());
+    stage.controller.observe(true);
+    stage.sync_pod();
     stage.reconcile().await;
     assert_eq!(stage.counted("plain", "Busy").as_deref(), Some("1"), "counted again");
 }
 
 #[tokio::test]
-async fn of_a_pod_that_goes_nothing_is_kept() {
-    let stage = stage(pod("plain", &json!({"work": ""}))).await;
-    stage.see();
+async fn deleted_pod_leaves_no_state() {
+    let stage = fixture(pod("plain", &json!({"work": ""}))).await;
+    stage.sync_pod();
     stage.reconcile().await;
     let pod = stage.stored.get();
     let index = stage.index();
     let busy = project::busy::pod(&serde_json::from_value(pod.clone()).unwrap(), &index.rules()[PLAIN], Clock::wall());
     BusyPodSink { index: index.clone(), rule: PLAIN }.delete(busy);
     IndexSink(index).delete(project::pod(&serde_json::from_value::<PodSubset>(pod).unwrap(), false));
-    assert_eq!(stage.reconcile().await, (nothing(), None));
+    assert_eq!(stage.reconcile().await, (no_requests(), None));
     assert_eq!(stage.counted("plain", "Busy").as_deref(), Some("0"));
-    assert!(stage.work.remembered.memories.lock().is_empty() && stage.work.remembered.states.lock().is_empty());
-    assert!(!stage.work.written.is_cache_stale(&key(), [("p".to_owned(), "1".to_owned())].into_iter()));
+    assert!(stage.controller.state.memories.lock().is_empty() && stage.controller.state.states.lock().is_empty());
+    assert!(!stage.controller.pending_writes.is_cache_stale(&key(), [("p".to_owned(), "1".to_owned())].into_iter()));
 }

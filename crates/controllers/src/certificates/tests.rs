@@ -5,25 +5,25 @@ use serde_json::Value;
 use webhook_certs::Step;
 
 use super::*;
-use belay_cluster::testing::{self, ApiServer, Asked, Reply};
+use belay_cluster::testing::{self, ApiServer, RecordedRequest, Reply};
 use belay_cluster::watch::discovery::Resources;
-use belay_testing::Folder;
+use belay_testing::TempDir;
 
 const ENTRY: &str = "eviction.hold.belay.dev";
 
 /// A controller and a mock API server with one webhook entry, whose `caBundle` is `bundle`.
-struct Stage {
+struct Fixture {
     bundle: Arc<Mutex<Vec<u8>>>,
     refuses: Arc<Mutex<bool>>,
-    work: Controller,
+    controller: Controller,
     leadership: Arc<Leadership>,
     metrics: Arc<Metrics>,
-    told: Option<String>,
+    last_error: Option<String>,
     _api: ApiServer,
 }
 
-impl Stage {
-    async fn new(source: Source) -> Self {
+impl Fixture {
+    async fn new(source: CaSource) -> Self {
         let (bundle, refuses) = (Arc::<Mutex<Vec<u8>>>::default(), Arc::<Mutex<bool>>::default());
         let (stored, refusing) = (Arc::clone(&bundle), Arc::clone(&refuses));
         let api = ApiServer::start(move |asked| {
@@ -43,31 +43,31 @@ impl Stage {
             applier,
             metrics: Arc::clone(&metrics),
         };
-        Self { bundle, refuses, work, leadership, metrics, told: None, _api: api }
+        Self { bundle, refuses, controller: work, leadership, metrics, last_error: None, _api: api }
     }
 
     /// Syncs the cache and reconciles once. Returns the entry's `caBundle`.
     async fn reconcile(&mut self) -> Vec<u8> {
-        self.work.trust.set_bundles(live(&self.bundle.lock()));
-        self.work.reconcile(&mut self.told).await;
+        self.controller.trust.set_bundles(live(&self.bundle.lock()));
+        self.controller.reconcile(&mut self.last_error).await;
         self.bundle.lock().clone()
     }
 
-    fn served(&self, series: &str) -> Option<String> {
+    fn metric(&self, series: &str) -> Option<String> {
         let text = self.metrics.encode().unwrap();
         text.lines().find_map(|line| Some(line.strip_prefix(series)?.strip_prefix(' ')?.to_owned()))
     }
 
     fn step(&self, step: &str) -> Option<String> {
-        self.served(&format!("belay_certificate_rotation_step{{step=\"{step}\"}}"))
+        self.metric(&format!("belay_certificate_rotation_step{{step=\"{step}\"}}"))
     }
 
     fn failures(&self, reason: &str) -> Option<String> {
-        self.served(&format!("belay_certificate_step_failures_total{{reason=\"{reason}\"}}"))
+        self.metric(&format!("belay_certificate_step_failures_total{{reason=\"{reason}\"}}"))
     }
 
-    fn authority_is_told(&self) -> bool {
-        self.served("belay_certificate_not_after_timestamp_seconds{role=\"Authority\"}").is_some()
+    fn has_ca_metric(&self) -> bool {
+        self.metric("belay_certificate_not_after_timestamp_seconds{role=\"Authority\"}").is_some()
     }
 }
 
@@ -76,14 +76,14 @@ fn live(ca_bundle: &[u8]) -> Vec<LiveCaBundle> {
     vec![LiveCaBundle { entry, ca_bundle: ca_bundle.to_vec() }]
 }
 
-fn answer(asked: &Asked, bundle: &mut Vec<u8>) -> Reply {
+fn answer(asked: &RecordedRequest, bundle: &mut Vec<u8>) -> Reply {
     let configuration = |bundle: &[u8]| {
         json!({ "apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration",
             "metadata": { "name": "belay", "resourceVersion": "1" },
             "webhooks": [{ "name": ENTRY, "sideEffects": "None", "admissionReviewVersions": ["v1"],
                 "clientConfig": { "caBundle": ByteString(bundle.to_vec()) } }] })
     };
-    match asked.what.split_once("/validatingwebhookconfigurations/") {
+    match asked.method_and_path.split_once("/validatingwebhookconfigurations/") {
         Some(("PATCH /apis/admissionregistration.k8s.io/v1", _)) => {
             let written: Value = asked.body["webhooks"][0]["clientConfig"]["caBundle"].clone();
             *bundle = serde_json::from_value::<ByteString>(written).unwrap().0;
@@ -100,92 +100,92 @@ fn secret() -> CaSecret {
 }
 
 /// Generates a CA certificate.
-fn authority() -> String {
+fn new_ca_pem() -> String {
     secret().active().certificate().to_pem()
 }
 
 /// Returns whether the bundle consists of exactly these CAs, in order.
-fn is(bundle: &[u8], authorities: &[&str]) -> bool {
+fn bundle_equals(bundle: &[u8], authorities: &[&str]) -> bool {
     bundle == authorities.concat().as_bytes()
 }
 
 #[tokio::test]
-async fn a_former_leader_tells_nothing_of_the_authority() {
-    let mut stage = Stage::new(Source::Own("belay-ca".to_owned())).await;
+async fn former_leader_exports_no_ca_metrics() {
+    let mut stage = Fixture::new(CaSource::Generated("belay-ca".to_owned())).await;
     let secret = secret();
     *stage.bundle.lock() = secret.bundle_pem();
-    stage.work.trust.set_secret(Some(Ok(secret)));
+    stage.controller.trust.set_secret(Some(Ok(secret)));
     stage.reconcile().await;
-    assert_eq!((stage.step("Publish").as_deref(), stage.authority_is_told()), (Some("1"), true));
+    assert_eq!((stage.step("Publish").as_deref(), stage.has_ca_metric()), (Some("1"), true));
     stage.leadership.lose();
     stage.reconcile().await;
-    assert_eq!((stage.step("Publish"), stage.authority_is_told()), (None, false));
+    assert_eq!((stage.step("Publish"), stage.has_ca_metric()), (None, false));
 }
 
 #[tokio::test]
-async fn a_damaged_secret_is_counted_at_each_attempt_and_stands_in_the_place_of_the_step() {
-    let mut stage = Stage::new(Source::Own("belay-ca".to_owned())).await;
+async fn damaged_secret_is_counted_and_replaces_step_label() {
+    let mut stage = Fixture::new(CaSource::Generated("belay-ca".to_owned())).await;
     let secret = secret();
     *stage.bundle.lock() = secret.bundle_pem();
-    stage.work.trust.set_secret(Some(Ok(secret.clone())));
+    stage.controller.trust.set_secret(Some(Ok(secret.clone())));
     stage.reconcile().await;
-    stage.work.trust.set_secret(Some(Err("Secret belay-ca: damaged".to_owned())));
+    stage.controller.trust.set_secret(Some(Err("Secret belay-ca: damaged".to_owned())));
     for count in ["1", "2"] {
         stage.reconcile().await;
         assert_eq!(stage.failures("Damaged").as_deref(), Some(count));
     }
     assert_eq!((stage.step("Publish"), stage.step(NO_STEP).as_deref()), (None, Some("1")));
-    assert!(!stage.authority_is_told());
-    stage.work.trust.set_secret(Some(Ok(secret)));
+    assert!(!stage.has_ca_metric());
+    stage.controller.trust.set_secret(Some(Ok(secret)));
     stage.reconcile().await;
     assert_eq!((stage.step("Publish").as_deref(), stage.step(NO_STEP)), (Some("1"), None));
 }
 
 #[tokio::test]
-async fn a_right_that_is_missing_is_counted_and_the_step_stays() {
-    let mut stage = Stage::new(Source::Own("belay-ca".to_owned())).await;
+async fn forbidden_error_is_counted_and_keeps_step_label() {
+    let mut stage = Fixture::new(CaSource::Generated("belay-ca".to_owned())).await;
     *stage.refuses.lock() = true;
     stage.reconcile().await;
     assert_eq!((stage.failures("Forbidden").as_deref(), stage.step("Create").as_deref()), (Some("1"), Some("1")));
 }
 
 #[tokio::test]
-async fn files_that_cannot_be_used_are_counted_by_what_is_wrong() {
-    let folder = Folder::new();
-    let mut stage = Stage::new(Source::files(folder.path().to_owned())).await;
+async fn unusable_ca_files_are_counted_by_reason() {
+    let folder = TempDir::new();
+    let mut stage = Fixture::new(CaSource::files(folder.path().to_owned())).await;
     stage.reconcile().await;
     assert_eq!(stage.failures("Unreadable").as_deref(), Some("1"));
-    folder.write("ca.crt", &authority());
+    folder.write("ca.crt", &new_ca_pem());
     stage.reconcile().await;
-    assert!(stage.authority_is_told());
+    assert!(stage.has_ca_metric());
     folder.write("ca.crt", "nothing");
     stage.reconcile().await;
-    assert_eq!((stage.failures("Unusable").as_deref(), stage.authority_is_told()), (Some("1"), false));
+    assert_eq!((stage.failures("Unusable").as_deref(), stage.has_ca_metric()), (Some("1"), false));
 }
 
 #[tokio::test]
-async fn what_a_leader_remembers_of_authorities_ends_with_its_lead() {
-    let folder = Folder::new();
-    let (old, new, foreign) = (authority(), authority(), authority());
+async fn losing_leadership_clears_ca_history() {
+    let folder = TempDir::new();
+    let (old, new, foreign) = (new_ca_pem(), new_ca_pem(), new_ca_pem());
     folder.write("ca.crt", &old);
-    let mut stage = Stage::new(Source::files(folder.path().to_owned())).await;
-    assert!(is(&stage.reconcile().await, &[&old]));
+    let mut stage = Fixture::new(CaSource::files(folder.path().to_owned())).await;
+    assert!(bundle_equals(&stage.reconcile().await, &[&old]));
     folder.write("ca.crt", &new);
-    assert!(is(&stage.reconcile().await, &[&new, &old]), "the old CA came from ca.crt");
+    assert!(bundle_equals(&stage.reconcile().await, &[&new, &old]), "the old CA came from ca.crt");
     *stage.bundle.lock() = foreign.clone().into_bytes();
-    assert!(is(&stage.reconcile().await, &[&new, &old]), "the foreign CA did not come from ca.crt");
+    assert!(bundle_equals(&stage.reconcile().await, &[&new, &old]), "the foreign CA did not come from ca.crt");
 
     stage.leadership.lose();
     // Another leader removes the old CA in the meantime.
     *stage.bundle.lock() = new.clone().into_bytes();
     stage.reconcile().await;
-    assert!(is(&stage.bundle.lock(), &[&new]));
+    assert!(bundle_equals(&stage.bundle.lock(), &[&new]));
     stage.leadership.win();
-    assert!(is(&stage.reconcile().await, &[&new]), "CAs from an earlier leadership term are not restored");
+    assert!(bundle_equals(&stage.reconcile().await, &[&new]), "CAs from an earlier leadership term are not restored");
     // A new leader trusts the bundle that it finds.
     stage.leadership.lose();
     stage.reconcile().await;
     *stage.bundle.lock() = format!("{new}{old}").into_bytes();
     stage.leadership.win();
-    assert!(is(&stage.reconcile().await, &[&new, &old]));
+    assert!(bundle_equals(&stage.reconcile().await, &[&new, &old]));
 }

@@ -9,17 +9,17 @@ use tokio::time::Instant;
 use belay_cluster::apply::ApplyError;
 
 /// The initial delay, which doubles after each attempt.
-const FIRST: Duration = Duration::from_secs(5);
+const INITIAL_BACKOFF: Duration = Duration::from_secs(5);
 
 /// The maximum delay, so that granting the permission takes effect within a minute.
-const LONGEST: Duration = Duration::from_mins(1);
+const MAX_BACKOFF: Duration = Duration::from_mins(1);
 
 /// How long an attempt blocks the next one. It equals the timeout of a write.
-const TRYING: Duration = Duration::from_secs(10);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time without a denial after which the permission is treated as granted. If it is granted in only some namespaces,
 /// successes and denials alternate.
-const FORGOTTEN: Duration = Duration::from_mins(2);
+const RESET_AFTER: Duration = Duration::from_mins(2);
 
 /// The backoff state for a missing permission.
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ pub(super) struct Denials(Mutex<Option<Denial>>);
 #[derive(Debug)]
 struct Denial {
     /// The first error message. Later ones differ only in the pod's name.
-    trouble: String,
+    message: String,
     /// The time of the last denial.
     at: Instant,
     pause: Duration,
@@ -48,29 +48,29 @@ impl Denials {
             return Some(until.duration_since(now));
         }
         denial.trying = true;
-        denial.until = Some(now + TRYING);
+        denial.until = Some(now + ATTEMPT_TIMEOUT);
         None
     }
 
     /// Records a failed write. If a missing permission caused it, returns how long all writes must wait.
-    pub(super) fn of(&self, error: &ApplyError) -> Option<Duration> {
-        if !is_missing_right(error) {
+    pub(super) fn record_error(&self, error: &ApplyError) -> Option<Duration> {
+        if !is_missing_permission(error) {
             return None;
         }
         let (mut denial, now) = (self.0.lock(), Instant::now());
-        let before = denial.take_if(|denial| denial.until.is_some() || now < denial.at + FORGOTTEN);
+        let before = denial.take_if(|denial| denial.until.is_some() || now < denial.at + RESET_AFTER);
         let next = match before {
             // Concurrent writes count as one attempt.
             Some(before) if !before.trying && before.until.is_some_and(|until| now < until) => {
                 Denial { at: now, ..before }
             }
             Some(before) => {
-                let pause = (before.pause * 2).min(LONGEST);
+                let pause = (before.pause * 2).min(MAX_BACKOFF);
                 Denial { at: now, pause, until: Some(now + pause), trying: false, ..before }
             }
             None => {
-                let (trouble, pause) = (error.to_string(), FIRST);
-                Denial { trouble, at: now, pause, until: Some(now + pause), trying: false }
+                let (trouble, pause) = (error.to_string(), INITIAL_BACKOFF);
+                Denial { message: trouble, at: now, pause, until: Some(now + pause), trying: false }
             }
         };
         let pause = next.until.map(|until| until.saturating_duration_since(now));
@@ -79,7 +79,7 @@ impl Denials {
     }
 
     /// Records a successful write.
-    pub(super) fn granted(&self) {
+    pub(super) fn record_success(&self) {
         if let Some(denial) = self.0.lock().as_mut() {
             denial.until = None;
             denial.trying = false;
@@ -87,10 +87,10 @@ impl Denials {
     }
 
     /// Returns the first denial's message while the permission is treated as missing.
-    pub(super) fn trouble(&self) -> Option<String> {
+    pub(super) fn error_message(&self) -> Option<String> {
         let mut denial = self.0.lock();
-        denial.take_if(|denial| denial.until.is_none() && denial.at.elapsed() >= FORGOTTEN);
-        denial.as_ref().map(|denial| denial.trouble.clone())
+        denial.take_if(|denial| denial.until.is_none() && denial.at.elapsed() >= RESET_AFTER);
+        denial.as_ref().map(|denial| denial.message.clone())
     }
 
     pub(super) fn clear(&self) {
@@ -100,7 +100,7 @@ impl Denials {
 
 /// Returns whether the error is an authorization failure (`forbiddenMessage` in the API server's
 /// `responsewriters/errors.go`) or a 401. An admission denial has a different message and affects only one pod.
-fn is_missing_right(error: &ApplyError) -> bool {
+fn is_missing_permission(error: &ApplyError) -> bool {
     let ApplyError::Forbidden { message, .. } = error else { return false };
     message.contains(" cannot patch ") || message.contains("Unauthorized")
 }

@@ -15,20 +15,20 @@
 //!   costs, so Belay resumed its updates. No action is needed.
 
 use belay_decide::action::{Event, Reference};
-use belay_decide::cost::cluster::{Cluster, Scope, StandDown, Steered};
+use belay_decide::cost::cluster::{Cluster, MarkedPod, PauseChange, Scope};
 use belay_decide::cost::{Group, OPT_OUT, SetKind, SetView, SkipReason, Verdict};
 use jiff::{SignedDuration, Timestamp};
 
 use super::Controller;
 
 /// Minimum interval between Events about the order, which changes constantly in a cluster that keeps scaling.
-const TOLD_EVERY: SignedDuration = SignedDuration::from_mins(1);
+const ORDER_EVENT_INTERVAL: SignedDuration = SignedDuration::from_mins(1);
 
 impl Controller {
     /// Publishes an Event if the node order changed, at most once per [`ORDER_EVENT_INTERVAL`].
     pub(super) fn report_order(&self, now: Timestamp) {
-        let mut told = self.remembered.told.lock();
-        if told.at.is_some_and(|at| now.duration_since(at) < TOLD_EVERY) {
+        let mut told = self.state.last_reported.lock();
+        if told.at.is_some_and(|at| now.duration_since(at) < ORDER_EVENT_INTERVAL) {
             return;
         }
         let note = self.costs.read(|cluster| {
@@ -37,7 +37,7 @@ impl Controller {
                 return None;
             }
             told.order = ranking.order().map(Into::into).collect();
-            Some(describe(cluster))
+            Some(describe_order(cluster))
         });
         let Some(note) = note else { return };
         told.at = Some(now);
@@ -45,7 +45,7 @@ impl Controller {
         self.shared.applier.publish_distinct_event(&self.own_pod.event(false, "RankingCompleted", "Rank", note));
     }
 
-    pub(super) fn report_steered(&self, Steered { set, pod }: &Steered) {
+    pub(super) fn report_negative_cost(&self, MarkedPod { set, pod }: &MarkedPod) {
         let object = self.costs.read(|cluster| {
             let set = cluster.set(set).filter(|set| set.skip_reason == Some(SkipReason::Steered))?;
             Some((set.namespace.to_string(), reference(set)))
@@ -72,7 +72,7 @@ impl Controller {
         });
     }
 
-    pub(super) fn report_stand_down(&self, stand_down: &StandDown) {
+    pub(super) fn report_pause(&self, stand_down: &PauseChange) {
         let object = self.costs.read(|cluster| match &stand_down.scope {
             Scope::Node(node) => Some((String::new(), Reference::node(node))),
             Scope::Set(uid) => {
@@ -118,7 +118,7 @@ fn reference(set: &SetView) -> Reference {
 const RANKED: [Group; 4] = [Group::Draining, Group::Planned, Group::Drifted, Group::Normal];
 
 /// Counts the nodes in each group.
-pub(super) fn groups(cluster: &Cluster) -> [(&'static str, i64); 6] {
+pub(super) fn count_nodes_by_group(cluster: &Cluster) -> [(&'static str, i64); 6] {
     let [draining, planned, drifted, normal] = RANKED.map(|group| (group.as_str(), 0));
     let mut counts = [draining, planned, drifted, normal, ("Waiting", 0), ("Protected", 0)];
     for (_, verdict) in cluster.ranking().verdicts() {
@@ -133,19 +133,19 @@ pub(super) fn groups(cluster: &Cluster) -> [(&'static str, i64); 6] {
 }
 
 /// Maximum number of nodes listed in an Event.
-const NAMED: usize = 5;
+const MAX_LISTED_NODES: usize = 5;
 
 /// Summarizes the node order for the Event and the log.
-pub(super) fn describe(cluster: &Cluster) -> String {
+pub(super) fn describe_order(cluster: &Cluster) -> String {
     let ranking = cluster.ranking();
     let count = ranking.order().count();
     if count == 0 {
         return "No nodes ranked for scale-down: no node is currently eligible".to_owned();
     }
-    let groups = groups(cluster).into_iter().take(RANKED.len()).filter(|(_, count)| *count > 0);
+    let groups = count_nodes_by_group(cluster).into_iter().take(RANKED.len()).filter(|(_, count)| *count > 0);
     let groups: Vec<_> = groups.map(|(group, count)| format!("{count} {}", group.to_lowercase())).collect();
-    let first: Vec<_> = ranking.order().take(NAMED).collect();
-    let more = if count > NAMED { ", …" } else { "" };
+    let first: Vec<_> = ranking.order().take(MAX_LISTED_NODES).collect();
+    let more = if count > MAX_LISTED_NODES { ", …" } else { "" };
     format!(
         "Ranked {count} node(s) ({}); scale-downs delete pods from these nodes first: {}{more}",
         groups.join(", "),

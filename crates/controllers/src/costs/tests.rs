@@ -18,27 +18,27 @@ use belay_cluster::cache::costs::CostSink;
 use belay_cluster::cache::index::Index;
 use belay_cluster::lease::Leadership;
 use belay_cluster::project;
-use belay_cluster::project::cost::LeftOut;
+use belay_cluster::project::cost::CostExclusions;
 use belay_cluster::settings::Settings;
-use belay_cluster::testing::{self, ApiServer, Asked, Reply};
+use belay_cluster::testing::{self, ApiServer, RecordedRequest, Reply};
 use belay_cluster::watch::Sink as _;
 use belay_cluster::watch::discovery::Resources;
 
 const PODS: &str = "/api/v1/namespaces/shop/pods/";
 
 /// Generous timeout for anything that a test waits for.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The state of the mock API server.
 #[derive(Default)]
 struct Stored {
     pods: BTreeMap<String, Value>,
     /// Pod patches in the order received.
-    patches: Vec<Asked>,
+    patches: Vec<RecordedRequest>,
     /// Events in the order received, including count updates.
     events: Vec<Value>,
     /// If set, the error response to every pod patch.
-    trouble: Option<Reply>,
+    patch_error: Option<Reply>,
 }
 
 impl Stored {
@@ -51,18 +51,18 @@ impl Stored {
         pod.clone()
     }
 
-    fn answer(&mut self, asked: &Asked) -> Reply {
-        if asked.what.contains("/apis/events.k8s.io/v1/namespaces/") {
+    fn answer(&mut self, asked: &RecordedRequest) -> Reply {
+        if asked.method_and_path.contains("/apis/events.k8s.io/v1/namespaces/") {
             let mut event = asked.body.clone();
-            event["metadata"]["namespace"] = json!(asked.what.split('/').nth(5).unwrap());
+            event["metadata"]["namespace"] = json!(asked.method_and_path.split('/').nth(5).unwrap());
             self.events.push(event.clone());
             return Reply::Json(event);
         }
-        let Some((_, name)) = asked.what.split_once(PODS).filter(|(method, _)| *method == "PATCH ") else {
+        let Some((_, name)) = asked.method_and_path.split_once(PODS).filter(|(method, _)| *method == "PATCH ") else {
             return Reply::Status(403, "unexpected request");
         };
         self.patches.push(asked.clone());
-        if let Some(trouble) = &self.trouble {
+        if let Some(trouble) = &self.patch_error {
             return trouble.clone();
         }
         let Some(pod) = self.pods.get(name) else { return Reply::Status(404, "there is no such pod") };
@@ -76,10 +76,10 @@ impl Stored {
 
 /// A controller and three nodes with long-running pods. `n1` has one `web` pod and one `api` pod, `n2` has two `web`
 /// pods and one `api` pod, and `n3` has the remaining pods of both and one `single` pod.
-struct Stage {
+struct Fixture {
     stored: Arc<Mutex<Stored>>,
     leadership: Arc<Leadership>,
-    work: Controller,
+    controller: Controller,
     _api: ApiServer,
 }
 
@@ -102,7 +102,7 @@ fn pod(set: &str, name: &str, node: &str) -> Value {
     })
 }
 
-fn ours(value: i32) -> Value {
+fn managed_cost(value: i32) -> Value {
     json!({COST: value.to_string(), MANAGED: json!({COST: value.to_string()}).to_string()})
 }
 
@@ -117,15 +117,15 @@ fn keys(names: &[&str]) -> BTreeSet<PodKey> {
 /// The pods that are expected to get a deletion cost.
 const RANKED: [&str; 8] = ["api-1", "api-2", "api-3", "web-1", "web-2", "web-3", "web-4", "web-5"];
 
-async fn stage() -> Stage {
-    stage_with(Vec::new(), 1000).await
+async fn fixture() -> Fixture {
+    fixture_with(Vec::new(), 1000).await
 }
 
-async fn stage_with(health: Vec<Health>, writes_per_second: u32) -> Stage {
+async fn fixture_with(health: Vec<Health>, writes_per_second: u32) -> Fixture {
     let stored: Arc<Mutex<Stored>> = Arc::default();
     let answering = Arc::clone(&stored);
     let api = ApiServer::start(move |asked| answering.lock().answer(asked)).await;
-    let (index, dirty) = Index::following(Vec::new());
+    let (index, dirty) = Index::with_dirty_tracking(Vec::new());
     let (applier, leadership, metrics) =
         testing::leading_applier(&api, Resources::default(), Some("belay-controller-0"));
     let config = testing::config("deletionCost: {enabled: true}");
@@ -134,20 +134,20 @@ async fn stage_with(health: Vec<Health>, writes_per_second: u32) -> Stage {
         index,
         dirty,
         applier,
-        settings: Arc::new(ArcSwap::from_pointee(Settings::of(&config, "belay-system"))),
+        settings: Arc::new(ArcSwap::from_pointee(Settings::from_config(&config, "belay-system"))),
         leadership: Arc::clone(&leadership),
         metrics,
         health: Vec::new(),
     };
-    let costs = Costs::new(Cluster::new(Options::default(), SignedDuration::from_mins(10)));
+    let costs = DeletionCostCache::new(Cluster::new(Options::default(), SignedDuration::from_mins(10)));
     let own = OwnPod { namespace: "belay-system".into(), name: "belay-controller-0".into(), uid: "own".into() };
     let work = Controller::new(shared, costs, health, own, writes_per_second);
-    let stage = Stage { stored, leadership, work, _api: api };
+    let stage = Fixture { stored, leadership, controller: work, _api: api };
     for name in ["n1", "n2", "n3"] {
-        stage.see_node(name, &json!({}));
+        stage.sync_node(name, &json!({}));
     }
     for (name, replicas) in [("web", 5), ("api", 3), ("single", 1)] {
-        stage.see_set(name, replicas);
+        stage.sync_replica_set(name, replicas);
     }
     let pods = [("web", "1223"), ("api", "123"), ("single", "3")];
     let mut all: Vec<_> = pods
@@ -161,25 +161,29 @@ async fn stage_with(health: Vec<Health>, writes_per_second: u32) -> Stage {
     for pod in all {
         let name = pod["metadata"]["name"].as_str().unwrap().to_owned();
         stage.stored.lock().pods.insert(name.clone(), pod);
-        stage.see(&name);
+        stage.sync_pod(&name);
     }
-    stage.work.observe(true);
+    stage.controller.observe(true);
     stage
 }
 
-impl Stage {
+impl Fixture {
     /// Delivers the stored pod to the cache.
-    fn see(&self, name: &str) {
+    fn sync_pod(&self, name: &str) {
         let pod = serde_json::from_value(self.stored.lock().pods[name].clone()).unwrap();
-        CostSink(Some(self.work.costs.clone())).apply(project::cost::pod(&pod, &LeftOut::default(), Clock::wall()));
+        CostSink(Some(self.controller.costs.clone())).apply(project::cost::pod(
+            &pod,
+            &CostExclusions::default(),
+            Clock::wall(),
+        ));
     }
 
-    fn see_node(&self, name: &str, more: &Value) {
+    fn sync_node(&self, name: &str, more: &Value) {
         let node = serde_json::from_value(node(name, more)).unwrap();
-        CostSink(Some(self.work.costs.clone())).apply(project::cost::node(&node, Clock::wall()));
+        CostSink(Some(self.controller.costs.clone())).apply(project::cost::node(&node, Clock::wall()));
     }
 
-    fn see_set(&self, name: &str, replicas: i32) {
+    fn sync_replica_set(&self, name: &str, replicas: i32) {
         let set = SetView {
             kind: SetKind::ReplicaSet,
             skip_reason: None,
@@ -188,39 +192,39 @@ impl Stage {
             uid: name.into(),
             replicas,
             constraints: Vec::new(),
-            stood_down: false,
+            paused: false,
         };
-        CostSink(Some(self.work.costs.clone())).apply(KnownSet { set, deployment: None });
+        CostSink(Some(self.controller.costs.clone())).apply(KnownSet { set, deployment: None });
     }
 
     /// Patches a pod's annotations as another client, and syncs the cache.
-    fn meddle(&self, name: &str, annotations: &Value) {
+    fn annotate(&self, name: &str, annotations: &Value) {
         self.stored.lock().write(name, &json!({"metadata": {"annotations": annotations}}));
-        self.see(name);
+        self.sync_pod(name);
     }
 
     /// Like `annotate`, but the cache observes the change at `now`.
-    fn meddle_at(&self, name: &str, annotations: &Value, now: Timestamp) {
+    fn annotate_at(&self, name: &str, annotations: &Value, now: Timestamp) {
         let pod = self.stored.lock().write(name, &json!({"metadata": {"annotations": annotations}}));
-        let pod = project::cost::pod(&serde_json::from_value(pod).unwrap(), &LeftOut::default(), now);
-        self.work.costs.write(|cluster| cluster.put_pod(pod, now));
+        let pod = project::cost::pod(&serde_json::from_value(pod).unwrap(), &CostExclusions::default(), now);
+        self.controller.costs.write(|cluster| cluster.put_pod(pod, now));
     }
 
     /// Reconciles one pod. Returns the number of patches and the requeue delay in seconds.
     async fn reconcile(&self, name: &str) -> (usize, Option<i64>) {
         let before = (Clock::wall(), self.stored.lock().patches.len());
-        let wake = self.work.reconcile(&key(name)).await;
+        let wake = self.controller.reconcile(&key(name)).await;
         let patches = self.stored.lock().patches.len() - before.1;
         (patches, wake.map(|at| at.duration_since(before.0).as_secs_f64().round() as i64))
     }
 
     /// Ranks the nodes, reconciles the resulting pods and syncs the cache. Returns the patched pods.
-    async fn work_off(&self) -> BTreeSet<PodKey> {
-        let taken = self.work.rank_if_synced();
-        self.look_at_all(&taken).await
+    async fn rank_and_reconcile(&self) -> BTreeSet<PodKey> {
+        let taken = self.controller.rank_if_synced();
+        self.reconcile_all(&taken).await
     }
 
-    async fn look_at_all(&self, taken: &BTreeSet<PodKey>) -> BTreeSet<PodKey> {
+    async fn reconcile_all(&self, taken: &BTreeSet<PodKey>) -> BTreeSet<PodKey> {
         let mut patched = BTreeSet::new();
         for key in taken {
             let (count, wake) = self.reconcile(&key.name).await;
@@ -228,7 +232,7 @@ impl Stage {
             if count > 0 {
                 patched.insert(key.clone());
             }
-            self.see(&key.name);
+            self.sync_pod(&key.name);
         }
         patched
     }
@@ -238,23 +242,24 @@ impl Stage {
     }
 
     fn rank(&self, node: &str) -> i32 {
-        self.work.costs.read(|cluster| cluster.ranking().rank_of(node)).expect("it has a rank")
+        self.controller.costs.read(|cluster| cluster.ranking().rank_of(node)).expect("it has a rank")
     }
 
-    fn patches(&self) -> Vec<Asked> {
+    fn patches(&self) -> Vec<RecordedRequest> {
         std::mem::take(&mut self.stored.lock().patches)
     }
 
     /// Waits for pending Events, and returns the reason and object of each.
     async fn events(&self) -> Vec<(String, String)> {
-        let events = self.told().await;
-        events.iter().map(|event| (text(&event["reason"]), about(event))).collect()
+        let events = self.take_events().await;
+        events.iter().map(|event| (text(&event["reason"]), event_object(event))).collect()
     }
 
     /// Waits for pending Events, then removes and returns all stored Events.
-    async fn told(&self) -> Vec<Value> {
-        let applier = &self.work.shared.applier;
-        let mark = Event { namespace: "end".into(), ..self.work.own_pod.event(false, "Mark", "Mark", String::new()) };
+    async fn take_events(&self) -> Vec<Value> {
+        let applier = &self.controller.shared.applier;
+        let mark =
+            Event { namespace: "end".into(), ..self.controller.own_pod.event(false, "Mark", "Mark", String::new()) };
         applier.publish_event(&mark);
         let take = || {
             let mut stored = self.stored.lock();
@@ -270,11 +275,11 @@ impl Stage {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, told).await.expect("timed out waiting for Events")
+        tokio::time::timeout(TIMEOUT, told).await.expect("timed out waiting for Events")
     }
 
     fn metric(&self, name: &str) -> Option<String> {
-        let text = self.work.shared.metrics.encode().unwrap();
+        let text = self.controller.shared.metrics.encode().unwrap();
         text.lines()
             .find_map(|line| Some(line.strip_prefix("belay_deletion_cost_")?.strip_prefix(name)?.trim().to_owned()))
     }
@@ -285,7 +290,7 @@ fn text(value: &Value) -> String {
 }
 
 /// Returns the kind and name of the Event's object, with the Event's namespace.
-fn about(event: &Value) -> String {
+fn event_object(event: &Value) -> String {
     let (namespace, regarding) = (&event["metadata"]["namespace"], &event["regarding"]);
     format!("{} {}/{}", text(&regarding["kind"]), text(namespace), text(&regarding["name"]))
 }

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::*;
 use belay_cluster::cache::index::{BusyPodSink, Index, IndexSink, Policy, Target};
 use belay_cluster::project;
-use belay_cluster::testing::{self, ApiServer, Asked, Reply};
+use belay_cluster::testing::{self, ApiServer, RecordedRequest, Reply};
 use belay_cluster::watch::Sink as _;
 use belay_cluster::watch::subset::{DeploymentSubset, PodSubset, ReplicaSetSubset};
 
@@ -39,8 +39,8 @@ struct Stored {
 }
 
 impl Stored {
-    fn answer(&self, asked: &Asked) -> Reply {
-        match asked.what.as_str() {
+    fn answer(&self, asked: &RecordedRequest) -> Reply {
+        match asked.method_and_path.as_str() {
             CREATE if self.refuses.load(Ordering::Relaxed) => Reply::Status(403, "exceeded quota"),
             CREATE => Reply::Json(asked.body.clone()),
             DELETE => Reply::Json(json!({"kind": "Status", "apiVersion": "v1", "status": "Success", "metadata": {}})),
@@ -63,10 +63,10 @@ impl Stored {
     }
 }
 
-struct Stage {
+struct Fixture {
     api: ApiServer,
     stored: Stored,
-    work: Controller,
+    controller: Controller,
 }
 
 fn key() -> PodKey {
@@ -120,14 +120,14 @@ fn hold(version: &str, status: &Value) -> Value {
 }
 
 /// Creates a fixture with synced caches and a protected Deployment.
-async fn stage(pod: Value) -> Stage {
+async fn fixture(pod: Value) -> Fixture {
     let (eviction, pod) = (Arc::new(Mutex::new(eviction())), Arc::new(Mutex::new(pod)));
     let stored = Stored { eviction, pod, refuses: Arc::default() };
     let answering = stored.clone();
     let api = ApiServer::start(move |asked| answering.answer(asked)).await;
-    let config = testing::config_of_rules(RULES);
+    let config = testing::config_with_rules(RULES);
     let (rules, _) = config.busy_hints.compile().unwrap();
-    let (index, dirty) = Index::following(rules);
+    let (index, dirty) = Index::with_dirty_tracking(rules);
     let resources = api.resources(&[]).await;
     let (applier, leadership, metrics) = testing::leading_applier(&api, resources.clone(), None);
     let shared = Shared {
@@ -135,7 +135,10 @@ async fn stage(pod: Value) -> Stage {
         index,
         dirty,
         applier,
-        settings: Arc::new(ArcSwap::from_pointee(belay_cluster::settings::Settings::of(&config, "belay-system"))),
+        settings: Arc::new(ArcSwap::from_pointee(belay_cluster::settings::Settings::from_config(
+            &config,
+            "belay-system",
+        ))),
         leadership,
         metrics,
         health: Vec::new(),
@@ -144,22 +147,22 @@ async fn stage(pod: Value) -> Stage {
         shared,
         evictions: Health::new("Evictions", Gauge::default()),
         rule_health: RuleHealth::default(),
-        live: LiveReader::new(api.client.clone(), resources).patient(),
-        written: Written::default(),
+        live: LiveReader::new(api.client.clone(), resources).with_long_timeout(),
+        pending_writes: PendingWrites::default(),
     };
-    work.evictions.absent();
-    let stage = Stage { api, stored, work };
-    stage.see_workload();
-    stage.see_eviction();
+    work.evictions.mark_absent();
+    let stage = Fixture { api, stored, controller: work };
+    stage.sync_workload();
+    stage.sync_eviction();
     stage
 }
 
-impl Stage {
+impl Fixture {
     fn sink(&self) -> IndexSink {
-        IndexSink(self.work.shared.index.clone())
+        IndexSink(self.controller.shared.index.clone())
     }
 
-    fn see_workload(&self) {
+    fn sync_workload(&self) {
         let mut sink = self.sink();
         let deployment = json!({
             "metadata": {"namespace": "shop", "name": "web", "uid": "d", "generation": 1, "resourceVersion": "1",
@@ -179,27 +182,27 @@ impl Stage {
         .unwrap();
         let view = project::policy(&policy);
         let (resource_version, uid) = ("1".to_owned(), "h".to_owned());
-        let target = Target::of(Some("web"), None);
+        let target = Target::parse(Some("web"), None);
         sink.apply(Policy { view, target, generation: 1, resource_version, uid, status: None });
-        self.see_pod();
+        self.sync_pod();
     }
 
-    fn see_pod(&self) {
+    fn sync_pod(&self) {
         let pod = self.stored.pod.lock().clone();
         self.sink().apply(project::pod(&serde_json::from_value::<PodSubset>(pod.clone()).unwrap(), false));
         if pod["metadata"]["labels"]["app"] == "plain" {
-            let index = self.work.shared.index.clone();
+            let index = self.controller.shared.index.clone();
             let pod = project::busy::pod(&serde_json::from_value(pod).unwrap(), &index.rules()[0], Clock::wall());
             BusyPodSink { index, rule: 0 }.apply(pod);
         }
     }
 
-    fn see_eviction(&self) {
+    fn sync_eviction(&self) {
         let eviction = self.stored.eviction.lock().clone();
         self.sink().apply(project::lifecycle::eviction(&serde_json::from_value(eviction).unwrap()));
     }
 
-    fn see_hold(&self, status: &Value) {
+    fn sync_hold(&self, status: &Value) {
         let hold: belay_api::EvictionHold = serde_json::from_value(hold("1", status)).unwrap();
         self.sink().apply(project::hold(&hold));
     }
@@ -212,76 +215,76 @@ impl Stage {
     /// Reconciles once. Returns the API requests and the requeue delay in seconds.
     async fn reconcile(&self) -> (Vec<String>, Option<i64>) {
         let before = Clock::wall();
-        let wake = self.work.reconcile(&key()).await;
-        let asked = self.api.asked().into_iter().map(|asked| asked.what).collect();
+        let wake = self.controller.reconcile(&key()).await;
+        let asked = self.api.take_requests().into_iter().map(|asked| asked.method_and_path).collect();
         (asked, wake.map(|at| at.duration_since(before).as_secs_f64().round() as i64))
     }
 
     fn counted(&self, result: &str) -> bool {
-        let text = self.work.shared.metrics.encode().unwrap();
+        let text = self.controller.shared.metrics.encode().unwrap();
         text.lines().any(|line| line == format!("belay_eviction_requests_total{{result=\"{result}\"}} 1"))
     }
 }
 
-fn nothing() -> Vec<String> {
+fn no_requests() -> Vec<String> {
     Vec::new()
 }
 
 #[tokio::test]
-async fn a_turn_goes_from_the_hold_over_reports_to_completion() {
-    let stage = stage(pod("web")).await;
-    assert_eq!(stage.work.take(), BTreeSet::from([key()]), "a new Eviction enqueues the pod");
+async fn responder_creates_hold_reports_and_completes() {
+    let stage = fixture(pod("web")).await;
+    assert_eq!(stage.controller.take(), BTreeSet::from([key()]), "a new Eviction enqueues the pod");
     assert_eq!(stage.reconcile().await, (vec![CREATE.into()], Some(30)));
 
-    stage.see_hold(&json!({}));
-    assert_eq!(stage.work.take(), BTreeSet::from([key()]), "a new hold enqueues the pod");
+    stage.sync_hold(&json!({}));
+    assert_eq!(stage.controller.take(), BTreeSet::from([key()]), "a new hold enqueues the pod");
     assert_eq!(stage.reconcile().await, (vec![RESPOND.into()], Some(120)));
     assert!(stage.reported()["heartbeatTime"].is_string() && stage.counted("Held"), "{}", stage.reported());
-    assert_eq!(stage.reconcile().await, (nothing(), Some(2)), "waits for the cache to reflect the write");
-    stage.see_eviction();
+    assert_eq!(stage.reconcile().await, (no_requests(), Some(2)), "waits for the cache to reflect the write");
+    stage.sync_eviction();
     let (asked, wake) = stage.reconcile().await;
-    assert_eq!(asked, nothing());
+    assert_eq!(asked, no_requests());
     // Measured from the report's timestamp, which has whole seconds.
     assert!(wake.is_some_and(|wake| (100..=120).contains(&wake)), "{wake:?}");
 
-    stage.see_hold(&json!({"phase": "Active", "message": "replacement web-2 is starting"}));
+    stage.sync_hold(&json!({"phase": "Active", "message": "replacement web-2 is starting"}));
     let (asked, wake) = stage.reconcile().await;
-    assert_eq!(asked, nothing(), "reports are rate limited");
+    assert_eq!(asked, no_requests(), "reports are rate limited");
     assert!(wake.is_some_and(|wake| (1..=20).contains(&wake)), "{wake:?}");
     let status = json!({"phase": "Released", "outcome": "HandedOver", "message": "replacement web-2 is available",
         "fromRevision": 1, "releasedAt": Clock::wall()});
-    stage.see_hold(&status);
+    stage.sync_hold(&status);
     assert_eq!(stage.reconcile().await.0, [NOTE, RESPOND], "completes immediately; the eviction is still requested");
     assert_eq!(stage.reported()["message"], "HandedOver: replacement web-2 is available");
     assert!(stage.reported()["completionTime"].is_string() && stage.counted("Completed"), "{}", stage.reported());
     stage.stored.eviction.lock()["status"]["targetResponders"][1]["state"] = json!("Completed");
-    stage.see_eviction();
+    stage.sync_eviction();
     let mut noted = hold("2", &json!({"phase": "Released", "outcome": "HandedOver", "fromRevision": 1}));
     noted["status"]["lastRequestedAt"] = json!(Clock::wall());
     let noted: belay_api::EvictionHold = serde_json::from_value(noted).unwrap();
     stage.sink().apply(project::hold(&noted));
-    assert_eq!(stage.reconcile().await.0, nothing());
+    assert_eq!(stage.reconcile().await.0, no_requests());
 }
 
 #[tokio::test]
-async fn an_eviction_that_changed_meanwhile_is_looked_at_again_soon() {
-    let stage = stage(pod("web")).await;
-    stage.see_hold(&json!({}));
+async fn eviction_conflict_is_retried_soon() {
+    let stage = fixture(pod("web")).await;
+    stage.sync_hold(&json!({}));
     stage.stored.eviction.lock()["metadata"]["resourceVersion"] = json!("9");
     assert_eq!(stage.reconcile().await, (vec![RESPOND.into()], Some(2)));
     assert!(!stage.counted("Held"), "nothing was reported");
-    stage.see_eviction();
+    stage.sync_eviction();
     assert_eq!(stage.reconcile().await.0, [RESPOND]);
     assert!(stage.counted("Held"));
 }
 
 #[tokio::test]
-async fn a_hold_that_is_refused_is_tried_again_at_leisure_and_the_turn_ended_when_it_was_refused_for_long() {
-    let stage = stage(pod("web")).await;
+async fn denied_hold_is_retried_then_passed_to_next_responder() {
+    let stage = fixture(pod("web")).await;
     stage.stored.refuses.store(true, Ordering::Relaxed);
     let began = |seconds| {
         stage.stored.eviction.lock()["status"]["responders"][1]["startTime"] = json!(ago(seconds));
-        stage.see_eviction();
+        stage.sync_eviction();
     };
     began(10);
     assert_eq!(stage.reconcile().await, (vec![CREATE.into()], Some(15)), "a user must fix the cause first");
@@ -294,17 +297,17 @@ async fn a_hold_that_is_refused_is_tried_again_at_leisure_and_the_turn_ended_whe
 }
 
 #[tokio::test]
-async fn a_leader_that_comes_late_makes_the_hold_all_the_same() {
-    let stage = stage(pod("web")).await;
+async fn late_leader_still_creates_hold() {
+    let stage = fixture(pod("web")).await;
     stage.stored.eviction.lock()["status"]["responders"][1]["startTime"] = json!(ago(600));
-    stage.see_eviction();
+    stage.sync_eviction();
     assert_eq!(stage.reconcile().await, (vec![CREATE.into()], Some(30)));
     assert!(stage.reported()["completionTime"].is_null());
 }
 
 #[tokio::test]
-async fn what_is_not_protected_is_left_to_the_next_responder() {
-    let stage = stage(pod("web")).await;
+async fn unprotected_pod_is_passed_to_next_responder() {
+    let stage = fixture(pod("web")).await;
     let mut unprotected = json!({"metadata": {"namespace": "shop", "name": "web", "uid": "d",
         "annotations": {"belay.dev/handover": "Off"}}});
     unprotected["spec"] = json!({"replicas": 1});
@@ -314,11 +317,11 @@ async fn what_is_not_protected_is_left_to_the_next_responder() {
 }
 
 #[tokio::test]
-async fn a_busy_pod_is_held_and_an_idle_one_looked_at_once_more_live() {
+async fn busy_pod_is_held_and_idle_state_is_confirmed_live() {
     let mut busy = pod("plain");
     busy["metadata"]["annotations"] = json!({"work": "yes"});
     busy["metadata"]["ownerReferences"] = json!([]);
-    let stage = stage(busy).await;
+    let stage = fixture(busy).await;
     assert_eq!(stage.reconcile().await.0, [CREATE]);
     let mut busy_hold = hold("1", &json!({"phase": "Active", "message": "it is busy"}));
     busy_hold["metadata"]["name"] = json!(hold_name(HoldReason::Busy, "web-1", "p"));
@@ -326,12 +329,12 @@ async fn a_busy_pod_is_held_and_an_idle_one_looked_at_once_more_live() {
     let busy_hold: belay_api::EvictionHold = serde_json::from_value(busy_hold).unwrap();
     stage.sink().apply(project::hold(&busy_hold));
     assert_eq!(stage.reconcile().await.0, [RESPOND]);
-    stage.see_eviction();
+    stage.sync_eviction();
 
     // The cache shows the pod as idle, but the API server shows it as busy.
     let with_job = stage.stored.pod.lock().clone();
     stage.stored.pod.lock()["metadata"]["annotations"] = json!({});
-    stage.see_pod();
+    stage.sync_pod();
     *stage.stored.pod.lock() = with_job;
     assert_eq!(stage.reconcile().await.0, [GET_POD], "another job has begun");
     stage.stored.pod.lock()["metadata"]["annotations"] = json!({});
@@ -340,30 +343,30 @@ async fn a_busy_pod_is_held_and_an_idle_one_looked_at_once_more_live() {
 }
 
 #[tokio::test]
-async fn a_hold_is_forgotten_when_its_request_is_withdrawn_unless_that_is_not_known_or_it_has_begun() {
+async fn withdrawal_deletes_hold_unless_unsynced_or_started() {
     let gone = async |began: Value, known: bool| {
-        let mut stage = stage(pod("web")).await;
-        stage.see_hold(&began);
+        let mut stage = fixture(pod("web")).await;
+        stage.sync_hold(&began);
         let eviction = stage.stored.eviction.lock().clone();
         if !known {
-            stage.work.evictions = Health::new("Evictions", Gauge::default());
+            stage.controller.evictions = Health::new("Evictions", Gauge::default());
         }
-        stage.work.take();
+        stage.controller.take();
         stage.sink().delete(project::lifecycle::eviction(&serde_json::from_value(eviction).unwrap()));
-        assert_eq!(stage.work.take(), BTreeSet::from([key()]), "a deleted Eviction enqueues the pod");
+        assert_eq!(stage.controller.take(), BTreeSet::from([key()]), "a deleted Eviction enqueues the pod");
         let asked = stage.reconcile().await.0;
         (asked, stage.counted("Withdrawn"))
     };
     assert_eq!(gone(json!({"phase": "Active", "message": "waiting"}), true).await, (vec![DELETE.into()], true));
-    assert_eq!(gone(json!({"phase": "Active", "message": "waiting"}), false).await, (nothing(), false));
-    assert_eq!(gone(json!({"phase": "Active", "fromRevision": 1}), true).await, (nothing(), false));
+    assert_eq!(gone(json!({"phase": "Active", "message": "waiting"}), false).await, (no_requests(), false));
+    assert_eq!(gone(json!({"phase": "Active", "fromRevision": 1}), true).await, (no_requests(), false));
 }
 
 #[tokio::test]
-async fn a_new_leader_looks_at_every_pod_that_evictions_concern() {
-    let stage = stage(pod("web")).await;
-    stage.see_hold(&json!({}));
-    stage.work.take();
-    stage.work.enqueue_all();
-    assert_eq!(stage.work.take(), BTreeSet::from([key()]));
+async fn new_leader_enqueues_every_pod_with_an_eviction() {
+    let stage = fixture(pod("web")).await;
+    stage.sync_hold(&json!({}));
+    stage.controller.take();
+    stage.controller.enqueue_all();
+    assert_eq!(stage.controller.take(), BTreeSet::from([key()]));
 }

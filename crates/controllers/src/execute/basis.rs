@@ -17,7 +17,7 @@ use belay_cluster::live::commands::{live_node, live_pods, live_pool, node_view};
 
 /// A command's nodes, NodePools and pods, as they were simulated.
 #[derive(Debug, Default)]
-pub(super) struct Basis {
+pub(super) struct ValidationInputs {
     nodes: Vec<NodeView>,
     pools: Vec<NodePool>,
     /// Whether any NodeClaim was cached. Every node of a command has one, so `false` means that the cache missed the kind.
@@ -26,9 +26,9 @@ pub(super) struct Basis {
     pods: BTreeMap<String, Option<String>>,
 }
 
-impl Basis {
+impl ValidationInputs {
     /// Records a simulated object if it is relevant to the request.
-    pub(super) fn note(&mut self, question: &ValidationRequest, object: &Object) {
+    pub(super) fn record(&mut self, question: &ValidationRequest, object: &Object) {
         match object {
             Object::Node(node) if question.nodes.contains(&node.metadata.name) => self.nodes.push(node_view(node)),
             Object::NodePool(pool) if question.node_pools.contains(&pool.metadata.name) => {
@@ -55,7 +55,7 @@ impl Basis {
         }
         for node in &self.nodes {
             if live_node(client, &node.name).await?.as_ref() != Some(node)
-                || !live_pods(client, &node.name).await?.iter().all(|pod| self.has(pod))
+                || !live_pods(client, &node.name).await?.iter().all(|pod| self.matches_pod(pod))
             {
                 return Ok(false);
             }
@@ -63,7 +63,7 @@ impl Basis {
         Ok(true)
     }
 
-    fn has(&self, pod: &ObjectMeta) -> bool {
+    fn matches_pod(&self, pod: &ObjectMeta) -> bool {
         let annotation = pod.annotations.as_ref().and_then(|all| all.get(DO_NOT_DISRUPT));
         pod.uid.as_ref().and_then(|uid| self.pods.get(uid)).is_some_and(|simulated| simulated.as_ref() == annotation)
     }

@@ -12,17 +12,19 @@ use kube::Client;
 use crate::plan::Planner;
 use belay_api::ConsolidationPlan;
 use belay_cluster::apply::ApplyError;
-use belay_cluster::live::commands::{check_replacement_pods, claim_view, live_claim, live_node, node_view, recorded};
+use belay_cluster::live::commands::{
+    check_replacement_pods, claim_view, live_claim, live_node, node_view, recorded_state,
+};
 
 pub(super) async fn observe(
     client: &Client,
     planner: &Planner,
     plan: &ConsolidationPlan,
 ) -> Result<ObservedState, ApplyError> {
-    let mut seen = recorded(Some(plan));
+    let mut seen = recorded_state(Some(plan));
     match seen.execution.clone() {
-        Some(execution) => of_command(client, planner, &execution, &mut seen).await?,
-        None => left_over(client, planner, &mut seen).await?,
+        Some(execution) => observe_command(client, planner, &execution, &mut seen).await?,
+        None => observe_leftovers(client, planner, &mut seen).await?,
     }
     // Only needed to finish or clean up a command.
     if seen.execution.as_ref().is_none_or(|execution| matches!(execution.step, Step::Deleting | Step::Withdrawing)) {
@@ -31,7 +33,7 @@ pub(super) async fn observe(
     Ok(seen)
 }
 
-async fn of_command(
+async fn observe_command(
     client: &Client,
     planner: &Planner,
     command: &Execution,
@@ -59,8 +61,8 @@ async fn of_command(
     add_replacement(client, &replacement.node_claim, seen).await
 }
 
-async fn left_over(client: &Client, planner: &Planner, seen: &mut ObservedState) -> Result<(), ApplyError> {
-    let (mut nodes, claims) = all(planner).await;
+async fn observe_leftovers(client: &Client, planner: &Planner, seen: &mut ObservedState) -> Result<(), ApplyError> {
+    let (mut nodes, claims) = all_nodes_and_claims(planner).await;
     nodes.retain(|node| node.is_tainted || node.is_replacement);
     seen.nodes = nodes;
     for claim in claims {
@@ -85,7 +87,7 @@ async fn add_replacement(client: &Client, name: &str, seen: &mut ObservedState) 
 
 /// Pairs these nodes with their NodeClaims. Returns `None` if any node has no NodeClaim.
 pub(super) async fn sources(planner: &Planner, names: &[String]) -> Option<Vec<Source>> {
-    let (nodes, claims) = all(planner).await;
+    let (nodes, claims) = all_nodes_and_claims(planner).await;
     let source = |name: &String| {
         let node = nodes.iter().find(|node| node.name == *name && !node.provider_id.is_empty())?;
         let claim = &claims.iter().find(|claim| claim.provider_id == node.provider_id)?.object;
@@ -95,7 +97,7 @@ pub(super) async fn sources(planner: &Planner, names: &[String]) -> Option<Vec<S
 }
 
 /// Returns the NodeClaims that other controllers have created in the command's NodePools since its nodes were deleted.
-pub(super) async fn unplanned(planner: &Planner, command: &Execution) -> Vec<String> {
+pub(super) async fn unplanned_node_claims(planner: &Planner, command: &Execution) -> Vec<String> {
     let (planner, command) = (planner.clone(), command.clone());
     let read = move || {
         let is_unplanned = |meta: &&Meta| {
@@ -117,7 +119,7 @@ pub(super) fn node_of(planner: &Planner, claim: &str) -> Option<String> {
 }
 
 /// Returns all nodes and NodeClaims. It uses a blocking thread, because it may unpack thousands of cached objects.
-async fn all(planner: &Planner) -> (Vec<NodeView>, Vec<NodeClaimView>) {
+async fn all_nodes_and_claims(planner: &Planner) -> (Vec<NodeView>, Vec<NodeClaimView>) {
     let planner = planner.clone();
     let read = move || {
         let nodes = planner.objects(Kind::Node).iter().filter_map(node).collect();

@@ -9,16 +9,16 @@ use belay_decide::consolidation::{
 use belay_simulate::Cluster;
 use belay_simulate::objects::{Kind, Object};
 use belay_simulate::plan::{
-    CommandReport, Invalid, NodeClaimNeeds, PlanOptions, RefusedPool, Replaced, ValidationFailure, choose_command,
-    disregard_taint, refused_pools, unread_for_commands, validate,
+    CommandReport, ExpectedReplacement, InvalidCommand, NodeClaimNeeds, PlanOptions, RefusedPool, ValidationFailure,
+    choose_command, disregard_taint, refused_pools, unread_for_commands, validate,
 };
 use parking_lot::Mutex;
 use serde_json::json;
 
 use super::Controller;
-use super::basis::Basis;
+use super::basis::ValidationInputs;
 use super::observe::node_of;
-use belay_api::execution::Refused;
+use belay_api::execution::RefusedNodePool;
 use belay_cluster::apply::{ApplyError, with_timeout};
 use belay_cluster::client::node_pools;
 use belay_cluster::clock::Clock;
@@ -28,11 +28,11 @@ impl Controller {
     /// Returns `None` until the watches of governed pods have synced.
     fn options(&self) -> Option<impl FnOnce() -> PlanOptions + Send + 'static> {
         let (busy_pods, options) = (self.busy_pods.clone(), self.options.clone());
-        busy_pods.are_known().then_some(move || PlanOptions { busy_pods: busy_pods.now(), ..options })
+        busy_pods.is_synced().then_some(move || PlanOptions { busy_pods: busy_pods.list(), ..options })
     }
 
     /// Returns the rejected NodePools and the next command for the remaining ones, or `None` if the planner is not ready.
-    pub(super) async fn choose(&self) -> Option<(Vec<Refused>, Option<CommandReport>)> {
+    pub(super) async fn choose(&self) -> Option<(Vec<RefusedNodePool>, Option<CommandReport>)> {
         let (options, turns, deadline) = (self.options()?, self.turns.clone(), self.deadline);
         let waiting = turns.claims_in_backoff(Clock::wall());
         let except_nodes = waiting.iter().filter_map(|claim| node_of(&self.planner, claim)).collect();
@@ -61,16 +61,18 @@ impl Controller {
     /// Validates a command. Returns `None` if there is no result yet because the cache lags behind the cluster.
     pub(super) async fn validate(&self, question: &ValidationRequest) -> Result<Option<ValidationResult>, ApplyError> {
         let Some(options) =
-            self.options().filter(|_| question.started.as_ref().is_none_or(|name| self.has_started(name)))
+            self.options().filter(|_| question.started.as_ref().is_none_or(|name| self.is_initialized(name)))
         else {
             return Ok(None);
         };
-        let (asked, nodes, basis) = (question.clone(), question.nodes.clone(), Arc::<Mutex<Basis>>::default());
+        let (asked, nodes, basis) =
+            (question.clone(), question.nodes.clone(), Arc::<Mutex<ValidationInputs>>::default());
         let launch = question.launch.as_ref();
-        let replaced = launch.map_or(Replaced::ByNothingNew, |new| Replaced::ByNodeOf(new.node_pool.clone()));
+        let replaced = launch
+            .map_or(ExpectedReplacement::ExistingNodes, |new| ExpectedReplacement::NewNodeIn(new.node_pool.clone()));
         let noted = Arc::clone(&basis);
         let edit = move |object: &mut Object| {
-            noted.lock().note(&asked, object);
+            noted.lock().record(&asked, object);
             disregard_taint(object, &asked.nodes);
             true
         };
@@ -95,7 +97,7 @@ impl Controller {
     }
 
     /// Returns whether the cache shows this NodeClaim's node as initialized.
-    fn has_started(&self, claim: &str) -> bool {
+    fn is_initialized(&self, claim: &str) -> bool {
         let node = node_of(&self.planner, claim).and_then(|node| self.planner.object(Kind::Node, &node));
         node.is_some_and(|node| node.metadata().label("karpenter.sh/initialized") == Some("true"))
     }
@@ -112,15 +114,18 @@ impl Controller {
     }
 }
 
-fn refused(cluster: &Cluster, pools: &[String]) -> Vec<Refused> {
+fn refused(cluster: &Cluster, pools: &[String]) -> Vec<RefusedNodePool> {
     if let Some(message) = unread_for_commands(cluster) {
-        return pools.iter().map(|pool| Refused { node_pool: pool.clone(), message: message.clone() }).collect();
+        return pools
+            .iter()
+            .map(|pool| RefusedNodePool { node_pool: pool.clone(), message: message.clone() })
+            .collect();
     }
     let refused = refused_pools(cluster, pools).into_iter();
-    refused.map(|RefusedPool { node_pool, message }| Refused { node_pool, message }).collect()
+    refused.map(|RefusedPool { node_pool, message }| RefusedNodePool { node_pool, message }).collect()
 }
 
-fn withdrawal(Invalid { reason, message }: Invalid) -> Withdrawal {
+fn withdrawal(InvalidCommand { reason, message }: InvalidCommand) -> Withdrawal {
     let reason = match reason {
         ValidationFailure::NotHandedOver => Reason::NotHandedOver,
         ValidationFailure::NoCandidate => Reason::NoCandidate,

@@ -13,21 +13,21 @@ use parking_lot::Mutex;
 use belay_cluster::cache::index::WorkloadKey;
 
 /// The first write and one retry.
-const MOST_WRITES: u8 = 2;
+const MAX_WRITES: u8 = 2;
 
 /// The last copy written to each workload, and the number of times it was written.
 #[derive(Default)]
-pub(super) struct Copies(Mutex<HashMap<WorkloadKey, (Option<String>, u8)>>);
+pub(super) struct SurgeCopies(Mutex<HashMap<WorkloadKey, (Option<String>, u8)>>);
 
-impl Copies {
+impl SurgeCopies {
     /// Returns whether these actions write a copy that has been removed too often.
-    pub(super) fn is_given_up(&self, key: &WorkloadKey, sequence: &[Action]) -> bool {
+    pub(super) fn exceeds_write_limit(&self, key: &WorkloadKey, sequence: &[Action]) -> bool {
         let all = self.0.lock();
-        all.get(key).is_some_and(|(label, writes)| *writes >= MOST_WRITES && label_of(sequence).as_ref() == Some(label))
+        all.get(key).is_some_and(|(label, writes)| *writes >= MAX_WRITES && label_of(sequence).as_ref() == Some(label))
     }
 
     /// Records that these actions succeeded.
-    pub(super) fn succeeded(&self, key: &WorkloadKey, sequence: &[Action]) {
+    pub(super) fn record_success(&self, key: &WorkloadKey, sequence: &[Action]) {
         let Some(label) = label_of(sequence) else { return };
         let mut all = self.0.lock();
         let before = all.get(key).filter(|(known, _)| *known == label).map_or(0, |(_, writes)| *writes);

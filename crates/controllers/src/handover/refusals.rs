@@ -11,9 +11,9 @@ use belay_decide::action::Action;
 use belay_decide::view::ScalerKind;
 use parking_lot::Mutex;
 
-use belay_cluster::apply::{ApplyError, governor_name};
+use belay_cluster::apply::{ApplyError, scaler_display_name};
 use belay_cluster::cache::index::WorkloadKey;
-use belay_cluster::project::quote;
+use belay_cluster::project::truncate_message;
 
 /// The error for each workload whose last change was rejected.
 #[derive(Default)]
@@ -21,7 +21,7 @@ pub(super) struct Refusals(Mutex<HashMap<WorkloadKey, String>>);
 
 impl Refusals {
     /// Returns the error if the workload's last change was rejected.
-    pub(super) fn of(&self, key: &WorkloadKey) -> Option<String> {
+    pub(super) fn get(&self, key: &WorkloadKey) -> Option<String> {
         self.0.lock().get(key).cloned()
     }
 
@@ -31,33 +31,33 @@ impl Refusals {
     }
 
     /// Clears the error if these successful actions include a restart or surge.
-    pub(super) fn succeeded(&self, key: &WorkloadKey, sequence: &[Action]) {
-        if sequence.iter().any(|action| changed_by(action).is_some()) {
+    pub(super) fn record_success(&self, key: &WorkloadKey, sequence: &[Action]) {
+        if sequence.iter().any(|action| changed_object(action).is_some()) {
             self.forget(key);
         }
     }
 
     /// Records that one of these actions failed. Returns the error if it is a new rejection of a restart or surge.
-    pub(super) fn failed(&self, key: &WorkloadKey, sequence: &[Action], error: &ApplyError) -> Option<String> {
+    pub(super) fn record_failure(&self, key: &WorkloadKey, sequence: &[Action], error: &ApplyError) -> Option<String> {
         let refused = match error {
             ApplyError::Forbidden { object, .. } | ApplyError::Refused { object, .. } => object,
             // A webhook that fails closed, or that denies with a status code that maps to `Unreachable`.
             ApplyError::Unreachable { object, message } if message.contains("webhook") => object,
             _ => return None,
         };
-        sequence.iter().filter_map(changed_by).find(|object| object == refused)?;
+        sequence.iter().filter_map(changed_object).find(|object| object == refused)?;
         // Keep the first message. It may differ on each attempt, and each change would cause a write and another attempt.
         let mut all = self.0.lock();
         let Entry::Vacant(entry) = all.entry(key.clone()) else { return None };
-        Some(entry.insert(quote(&error.to_string())).clone())
+        Some(entry.insert(truncate_message(&error.to_string())).clone())
     }
 }
 
 /// Returns the object whose replica count or pod template the action changes, named as in [`ApplyError`].
-fn changed_by(action: &Action) -> Option<String> {
+fn changed_object(action: &Action) -> Option<String> {
     match action {
-        Action::Surge { scaler_kind, object, .. } => Some(governor_name(*scaler_kind, object)),
-        Action::PatchTemplate { deployment, .. } => Some(governor_name(ScalerKind::Deployment, deployment)),
+        Action::Surge { scaler_kind, object, .. } => Some(scaler_display_name(*scaler_kind, object)),
+        Action::PatchTemplate { deployment, .. } => Some(scaler_display_name(ScalerKind::Deployment, deployment)),
         _ => None,
     }
 }

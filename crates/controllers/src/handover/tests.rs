@@ -11,7 +11,7 @@ use super::*;
 use belay_cluster::cache::index::{AutoscalerSink, Index, IndexSink};
 use belay_cluster::project;
 use belay_cluster::settings::Settings;
-use belay_cluster::testing::{self, ApiServer, Asked, Reply};
+use belay_cluster::testing::{self, ApiServer, RecordedRequest, Reply};
 use belay_cluster::watch::Sink as _;
 use belay_cluster::watch::subset::{DeploymentSubset, ReplicaSetSubset};
 
@@ -34,22 +34,22 @@ fn pod(name: &str, set: &str) -> Value {
     })
 }
 
-struct Stage {
+struct Fixture {
     api: ApiServer,
-    work: Controller,
+    controller: Controller,
 }
 
 /// Creates a fixture whose cache has a Deployment with one ReplicaSet.
-async fn stage(answer: impl Fn(&Asked) -> Reply + Send + Sync + 'static) -> Stage {
+async fn fixture(answer: impl Fn(&RecordedRequest) -> Reply + Send + Sync + 'static) -> Fixture {
     let api = ApiServer::start(answer).await;
-    let (index, dirty) = Index::following(Vec::new());
+    let (index, dirty) = Index::with_dirty_tracking(Vec::new());
     let (applier, leadership, metrics) = testing::leading_applier(&api, api.resources(&[]).await, None);
     let shared = Shared {
         client: api.client.clone(),
         index: index.clone(),
         dirty,
         applier,
-        settings: Arc::new(ArcSwap::from_pointee(Settings::of(&testing::config(""), "belay-system"))),
+        settings: Arc::new(ArcSwap::from_pointee(Settings::from_config(&testing::config(""), "belay-system"))),
         leadership,
         metrics,
         health: Vec::new(),
@@ -65,45 +65,49 @@ async fn stage(answer: impl Fn(&Asked) -> Reply + Send + Sync + 'static) -> Stag
     let mut sink = IndexSink(index);
     sink.apply(project::deployment(&serde_json::from_value::<DeploymentSubset>(deployment).unwrap()));
     sink.apply(project::replica_set(&serde_json::from_value::<ReplicaSetSubset>(set).unwrap()));
-    Stage { api, work: Controller::new(shared, LeftOut::default()) }
+    Fixture { api, controller: Controller::new(shared, CostExclusions::default()) }
 }
 
-impl Stage {
-    fn pods_of(&self) -> PodsOf {
+impl Fixture {
+    fn pod_query(&self) -> PodQuery {
         let default = belay_decide::policy::DefaultPolicy::default();
-        self.work.shared.index.workload(&key(), &default, |workload, _, _| PodsOf::new(workload.unwrap())).unwrap()
+        self.controller
+            .shared
+            .index
+            .with_workload(&key(), &default, |workload, _, _| PodQuery::new(workload.unwrap()))
+            .unwrap()
     }
 }
 
 #[tokio::test]
-async fn a_close_look_reads_the_workloads_own_pods_as_they_stand() {
-    let stage = stage(|asked| match asked.what.as_str() {
+async fn live_read_returns_only_the_workloads_pods() {
+    let stage = fixture(|asked| match asked.method_and_path.as_str() {
         PODS => Reply::Json(json!({"kind": "PodList", "apiVersion": "v1", "metadata": {"resourceVersion": "9"},
             "items": [pod("web-1-a", "s"), pod("of-another", "t"), pod("web-1-b", "s")]})),
         _ => Reply::Status(404, "there is no such thing"),
     })
     .await;
-    let live = stage.work.read_live_pods(&key(), &stage.pods_of(), Timestamp::UNIX_EPOCH).await.unwrap();
+    let live = stage.controller.read_live_pods(&key(), &stage.pod_query(), Timestamp::UNIX_EPOCH).await.unwrap();
     let names: Vec<_> = live.iter().map(|pod| &*pod.pod.name).collect();
     assert_eq!(names, ["web-1-a", "web-1-b"], "labels alone do not make a pod the workload's");
     let first = &live[0];
     assert_eq!((first.value.as_deref(), &*first.resource_version), (Some("-9"), "7"));
     assert_eq!(first.record.render().as_deref(), Some(r#"{"controller.kubernetes.io/pod-deletion-cost":"-9"}"#));
-    let asked = stage.api.asked();
-    assert_eq!(asked.iter().map(|asked| asked.what.as_str()).collect::<Vec<_>>(), [PODS]);
+    let asked = stage.api.take_requests();
+    assert_eq!(asked.iter().map(|asked| asked.method_and_path.as_str()).collect::<Vec<_>>(), [PODS]);
     assert_eq!(asked[0].query["labelSelector"], "app=web,tier=front,track in (beta,stable),!old");
 }
 
 #[tokio::test]
-async fn pods_that_cannot_be_read_are_said_whose_they_are() {
-    let stage = stage(|_| Reply::Status(403, "pods is forbidden")).await;
-    let error = stage.work.read_live_pods(&key(), &stage.pods_of(), Timestamp::UNIX_EPOCH).await.unwrap_err();
+async fn live_read_error_names_the_workload() {
+    let stage = fixture(|_| Reply::Status(403, "pods is forbidden")).await;
+    let error = stage.controller.read_live_pods(&key(), &stage.pod_query(), Timestamp::UNIX_EPOCH).await.unwrap_err();
     assert!(error.to_string().contains("the pods of Deployment shop/web"), "{error}");
 }
 
 #[tokio::test]
-async fn what_was_put_back_is_awaited_before_the_workload_is_looked_at_again() {
-    let stage = stage(|asked| match asked.what.as_str() {
+async fn workload_is_skipped_until_cache_reflects_restore() {
+    let stage = fixture(|asked| match asked.method_and_path.as_str() {
         DEPLOYMENT => Reply::Json(json!({"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1",
             "metadata": {"namespace": "shop", "name": "web", "uid": "d", "resourceVersion": "2"}})),
         _ => Reply::Status(404, "there is no such thing"),
@@ -120,29 +124,29 @@ async fn what_was_put_back_is_awaited_before_the_workload_is_looked_at_again() {
     };
     let plan = Plan { sequences: vec![vec![back]], ..Plan::default() };
     let now = Clock::wall();
-    assert_eq!(stage.work.perform(&key(), &plan, now).await, None);
-    let asked = stage.api.asked();
+    assert_eq!(stage.controller.perform(&key(), &plan, now).await, None);
+    let asked = stage.api.take_requests();
     assert_eq!(asked.len(), 1);
     let expected = json!({"spec": {"replicas": 3},
         "metadata": {"uid": "d", "resourceVersion": "1", "annotations": {SURGE_ANNOTATION: null},
             "labels": {"belay.dev/surge": null}}});
     assert_eq!(asked[0].body, expected);
     assert_eq!(asked[0].query["fieldManager"], "flux");
-    let wake = stage.work.reconcile(&key()).await.expect("the workload is requeued");
+    let wake = stage.controller.reconcile(&key()).await.expect("the workload is requeued");
     assert!(wake > now, "the cache does not reflect the write yet");
-    assert!(stage.api.asked().is_empty(), "nothing is decided from a stale cache");
+    assert!(stage.api.take_requests().is_empty(), "nothing is decided from a stale cache");
 }
 
 #[tokio::test]
-async fn a_minimum_is_put_back_whose_deployment_was_deleted_while_it_was_raised() {
+async fn min_replicas_is_restored_after_deployment_is_deleted() {
     const AUTOSCALER: &str = "PATCH /apis/autoscaling/v2/namespaces/shop/horizontalpodautoscalers/web";
-    let stage = stage(|asked| match asked.what.as_str() {
+    let stage = fixture(|asked| match asked.method_and_path.as_str() {
         AUTOSCALER => Reply::Json(json!({"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1",
             "metadata": {"namespace": "shop", "name": "web", "uid": "h", "resourceVersion": "8"}})),
         _ => Reply::Status(404, "there is no such thing"),
     })
     .await;
-    let index = stage.work.shared.index.clone();
+    let index = stage.controller.shared.index.clone();
     let raised = json!({
         "metadata": {"namespace": "shop", "name": "web", "uid": "h", "resourceVersion": "7",
             "annotations": {SURGE_ANNOTATION: render(&testing::surge(Some(3)))}},
@@ -153,12 +157,20 @@ async fn a_minimum_is_put_back_whose_deployment_was_deleted_while_it_was_raised(
     AutoscalerSink { index: index.clone(), scaler_kind: ScalerKind::HorizontalPodAutoscaler }.apply(raised);
     let web = json!({"metadata": {"namespace": "shop", "name": "web", "uid": "d"}});
     IndexSink(index).delete(project::deployment(&serde_json::from_value::<DeploymentSubset>(web).unwrap()));
-    stage.work.reconcile(&key()).await;
-    let asked = stage.api.asked().into_iter().filter(|asked| !asked.what.contains("events")).collect::<Vec<_>>();
-    assert_eq!(asked.iter().map(|asked| asked.what.as_str()).collect::<Vec<_>>(), [AUTOSCALER]);
+    stage.controller.reconcile(&key()).await;
+    let asked = stage
+        .api
+        .take_requests()
+        .into_iter()
+        .filter(|asked| !asked.method_and_path.contains("events"))
+        .collect::<Vec<_>>();
+    assert_eq!(asked.iter().map(|asked| asked.method_and_path.as_str()).collect::<Vec<_>>(), [AUTOSCALER]);
     let expected = json!({"spec": {"minReplicas": 3},
         "metadata": {"uid": "h", "resourceVersion": "7", "annotations": {SURGE_ANNOTATION: null}}});
     assert_eq!(asked[0].body, expected);
-    assert!(stage.work.reconcile(&key()).await.is_some(), "waits for the cache to reflect the write");
-    assert!(stage.api.asked().iter().all(|asked| asked.what.contains("events")), "and not written again");
+    assert!(stage.controller.reconcile(&key()).await.is_some(), "waits for the cache to reflect the write");
+    assert!(
+        stage.api.take_requests().iter().all(|asked| asked.method_and_path.contains("events")),
+        "and not written again"
+    );
 }

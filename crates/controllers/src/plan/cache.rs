@@ -16,25 +16,25 @@ use tokio::sync::watch;
 
 use belay_cluster::apply::with_timeout;
 use belay_cluster::cache::objects::{Entry, Objects};
-use belay_cluster::watch::discovery::{Followed, Resources, follow};
+use belay_cluster::watch::discovery::{Resources, WatchedKind, follow};
 use belay_cluster::watch::{Health, Sink, Watches};
-use belay_snapshot::{Header, Read, Unread, instance_types, karpenter_metrics};
+use belay_snapshot::{Header, InputInfo, Unread, instance_types, karpenter_metrics};
 
 /// The kind under which the `consolidation.instanceTypes` ConfigMap appears in `unread`.
 pub(super) const INSTANCE_TYPES: &str = "InstanceTypes";
 
 /// Page size for lists. A page holds complete objects until it is processed, and a pod can take 50 kB.
-const PAGE: u32 = 100;
+const PAGE_SIZE: u32 = 100;
 
 /// Refresh interval for Karpenter's metrics and the API server's version. Prices change about hourly.
-pub(super) const ASK_AGAIN: Duration = Duration::from_mins(5);
+pub(super) const REFRESH_INTERVAL: Duration = Duration::from_mins(5);
 
 /// The instance types in a ConfigMap, or the reason they cannot be read.
-type Types = Result<Vec<InstanceType>, String>;
+type InstanceTypesResult = Result<Vec<InstanceType>, String>;
 
 /// Inputs that cannot be watched and are polled instead.
 #[derive(Clone, Debug, PartialEq)]
-struct Asked {
+struct PolledInputs {
     server_version: String,
     /// `None` if Karpenter's metrics were not needed.
     karpenter: Option<Result<Option<KarpenterMetrics>, String>>,
@@ -46,12 +46,12 @@ pub(super) struct Cache {
     client: Client,
     kinds: Vec<(Kind, Health)>,
     types: Option<(TypesSink, Health)>,
-    asked: tokio::sync::Mutex<Option<(Instant, Asked)>>,
+    polled: tokio::sync::Mutex<Option<(Instant, PolledInputs)>>,
 }
 
 /// Information about the cluster other than its objects.
 pub(super) struct ClusterInfo {
-    pub(super) about: Read,
+    pub(super) about: InputInfo,
     pub(super) types: Vec<InstanceType>,
 }
 
@@ -61,7 +61,8 @@ impl Cache {
         let objects = Objects::new(changes);
         let kinds = Kind::ALL.iter().map(|&kind| {
             let fields = (kind == Kind::Event).then_some("reason=Nominated");
-            let followed = Followed::from(GroupKind::new(kind.group(), kind.name())).listed("plans", fields, PAGE);
+            let followed = WatchedKind::from(GroupKind::new(kind.group(), kind.name()))
+                .with_list_options("plans", fields, PAGE_SIZE);
             let cache = objects.clone();
             let project = move |object: &DynamicObject| entry(&cache, kind, object);
             (kind, follow(watches, Resources::default(), followed, project, objects.sink(kind)))
@@ -72,10 +73,10 @@ impl Cache {
             let sink = TypesSink { objects: objects.clone(), name: name.clone(), found: Arc::default() };
             let api: Api<ConfigMap> = Api::namespaced(watches.client.clone(), namespace);
             let config = watcher::Config::default().fields(&format!("metadata.name={types}"));
-            let project = move |map: &ConfigMap| Some(types_of(&name, map));
+            let project = move |map: &ConfigMap| Some(parse_instance_types(&name, map));
             (sink.clone(), watches.start("instance types", api, config, project, sink))
         });
-        Self { objects, client: watches.client.clone(), kinds, types, asked: tokio::sync::Mutex::default() }
+        Self { objects, client: watches.client.clone(), kinds, types, polled: tokio::sync::Mutex::default() }
     }
 
     /// Returns the health of each watch.
@@ -86,11 +87,11 @@ impl Cache {
     /// Returns the kinds that Belay is denied access to, with the reasons.
     ///
     /// Fails if they include nodes or pods, or if any other kind is out of sync.
-    pub(super) fn refusals(&self) -> Result<Vec<Unread>, String> {
+    pub(super) fn denied_kinds(&self) -> Result<Vec<Unread>, String> {
         let kinds = self.kinds.iter().map(|(kind, health)| (kind.name(), health));
         let mut unread = Vec::new();
         for (kind, health) in kinds.chain(self.types.iter().map(|(_, health)| (INSTANCE_TYPES, health))) {
-            match health.refusal() {
+            match health.access_error() {
                 Some(why) if [Kind::Node.name(), Kind::Pod.name()].contains(&kind) => {
                     return Err(format!("planning requires access to nodes and to pods in all namespaces: {why}"));
                 }
@@ -104,10 +105,10 @@ impl Cache {
 
     /// Returns the inputs other than objects. Fails with a one-line reason if a plan cannot be computed now.
     pub(super) async fn cluster_info(&self) -> Result<ClusterInfo, String> {
-        self.refusals()?;
-        let Asked { server_version, karpenter } = self.ask().await?;
+        self.denied_kinds()?;
+        let PolledInputs { server_version, karpenter } = self.poll_inputs().await?;
         let mut header = Header::new(None);
-        (header.server_version, header.unread) = (Some(server_version), self.refusals()?);
+        (header.server_version, header.unread) = (Some(server_version), self.denied_kinds()?);
         let read = Kind::ALL.iter().map(|kind| kind.name());
         header.read = read.filter(|kind| header.unread.iter().all(|one| one.kind != *kind)).map(String::from).collect();
         let mut unread = |kind: &str, message| header.unread.push(Unread { kind: kind.to_owned(), message });
@@ -115,15 +116,18 @@ impl Cache {
         let types = types.and_then(|types| types.map_err(|why| unread(INSTANCE_TYPES, why)).ok());
         let metrics = karpenter.and_then(|metrics| metrics.map_err(|why| unread(karpenter_metrics::KIND, why)).ok());
         header.karpenter_metrics = metrics.flatten();
-        Ok(ClusterInfo { about: Read { header: Some(header), ..Read::default() }, types: types.unwrap_or_default() })
+        Ok(ClusterInfo {
+            about: InputInfo { header: Some(header), ..InputInfo::default() },
+            types: types.unwrap_or_default(),
+        })
     }
 
     /// Fetches the inputs that cannot be watched, unless a recent result is cached.
-    async fn ask(&self) -> Result<Asked, String> {
-        let mut last = self.asked.lock().await;
+    async fn poll_inputs(&self) -> Result<PolledInputs, String> {
+        let mut last = self.polled.lock().await;
         let needs_metrics = self.types.is_none() && self.objects.has(Kind::NodePool);
         if let Some((at, asked)) = &*last
-            && at.elapsed() < ASK_AGAIN
+            && at.elapsed() < REFRESH_INTERVAL
             && asked.karpenter.is_some() == needs_metrics
         {
             return Ok(asked.clone());
@@ -140,7 +144,7 @@ impl Cache {
                 Some(Ok(belay_cluster::live::karpenter_metrics::scrape(&self.client).await.ok().flatten().or(known)))
             }
         };
-        let asked = Asked { server_version: version.git_version, karpenter };
+        let asked = PolledInputs { server_version: version.git_version, karpenter };
         if before.is_some_and(|before| before != asked) {
             self.objects.mark_changed();
         }
@@ -161,7 +165,7 @@ fn entry(objects: &Objects, kind: Kind, object: &DynamicObject) -> Entry {
     )
 }
 
-fn types_of(name: &str, map: &ConfigMap) -> Types {
+fn parse_instance_types(name: &str, map: &ConfigMap) -> InstanceTypesResult {
     let texts: Vec<&String> = map.data.iter().flat_map(|data| data.values()).collect();
     if texts.is_empty() && map.binary_data.is_some() {
         return Err(format!(
@@ -172,7 +176,7 @@ fn types_of(name: &str, map: &ConfigMap) -> Types {
     let [text] = texts[..] else {
         return Err(format!("{name} has {} keys in data; it needs exactly one, listing instance types", texts.len()));
     };
-    let types = instance_types::of_text(name, text).map_err(|error| error.to_string())?;
+    let types = instance_types::from_text(name, text).map_err(|error| error.to_string())?;
     Ok(types.into_iter().map(Into::into).collect())
 }
 
@@ -181,16 +185,16 @@ fn types_of(name: &str, map: &ConfigMap) -> Types {
 struct TypesSink {
     objects: Objects,
     name: String,
-    found: Arc<Mutex<Option<Types>>>,
+    found: Arc<Mutex<Option<InstanceTypesResult>>>,
 }
 
 impl TypesSink {
-    fn types(&self) -> Types {
+    fn types(&self) -> InstanceTypesResult {
         let missing = || Err(format!("{} does not exist; create it or change consolidation.instanceTypes", self.name));
         self.found.lock().clone().unwrap_or_else(missing)
     }
 
-    fn set(&self, types: Option<Types>) {
+    fn set(&self, types: Option<InstanceTypesResult>) {
         let mut found = self.found.lock();
         if *found != types {
             *found = types;
@@ -199,16 +203,16 @@ impl TypesSink {
     }
 }
 
-impl Sink<Types> for TypesSink {
-    fn replace(&mut self, mut objects: Vec<Types>) {
+impl Sink<InstanceTypesResult> for TypesSink {
+    fn replace(&mut self, mut objects: Vec<InstanceTypesResult>) {
         self.set(objects.pop());
     }
 
-    fn apply(&mut self, object: Types) {
+    fn apply(&mut self, object: InstanceTypesResult) {
         self.set(Some(object));
     }
 
-    fn delete(&mut self, _: Types) {
+    fn delete(&mut self, _: InstanceTypesResult) {
         self.set(None);
     }
 }

@@ -18,7 +18,7 @@ use belay_cluster::clock::Clock;
 use belay_cluster::lease::Leadership;
 use belay_cluster::tasks::{Tasks, lower_thread_priority};
 use belay_cluster::watch::{Health, Watches};
-use belay_snapshot::Read;
+use belay_snapshot::InputInfo;
 
 /// Interval for checking whether the cache is synced. Its watches send no notification for that.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -35,13 +35,13 @@ struct Inner {
     /// `None` while another replica is the leader.
     cache: ArcSwapOption<(Cache, CancellationToken)>,
     changes: watch::Sender<u64>,
-    at_once: Notify,
+    replan: Notify,
     /// Held by the running job.
-    turn: Arc<Mutex<()>>,
+    job_lock: Arc<Mutex<()>>,
 }
 
 /// The result of a planner job.
-pub(super) struct Done<T> {
+pub(super) struct JobResult<T> {
     pub(super) result: T,
     /// Whether the cache has not changed since the job started.
     pub(super) is_current: bool,
@@ -51,7 +51,7 @@ impl Planner {
     /// Creates a planner. It has no cache until [`Planner::maintain_cache`] runs.
     pub fn new(config: Consolidation) -> Self {
         let (cache, changes) = (ArcSwapOption::empty(), watch::Sender::new(0));
-        Self(Arc::new(Inner { config, cache, changes, at_once: Notify::new(), turn: Arc::default() }))
+        Self(Arc::new(Inner { config, cache, changes, replan: Notify::new(), job_lock: Arc::default() }))
     }
 
     /// Runs `job` on a model of the current cluster. `edit` can modify each object, or drop it by returning `false`.
@@ -73,9 +73,9 @@ impl Planner {
     pub(super) async fn run<T: Send + 'static>(
         &self,
         edit: impl FnMut(&mut Object) -> bool + Send + 'static,
-        job: impl FnOnce(&Cluster, &Read, &mut dyn FnMut() -> bool) -> T + Send + 'static,
-    ) -> Result<Done<T>, String> {
-        let turn = Arc::clone(&self.0.turn).lock_owned().await;
+        job: impl FnOnce(&Cluster, &InputInfo, &mut dyn FnMut() -> bool) -> T + Send + 'static,
+    ) -> Result<JobResult<T>, String> {
+        let turn = Arc::clone(&self.0.job_lock).lock_owned().await;
         let kept = self.0.cache.load_full().ok_or("this replica is not the leader")?;
         let (cache, cancelled) = (&kept.0, kept.1.child_token());
         let ClusterInfo { about, types } = cache.cluster_info().await?;
@@ -88,8 +88,9 @@ impl Planner {
             lower_thread_priority(NICENESS);
             let mut builder = Builder::default();
             builder.instance_types(types);
-            let result = fill(&mut builder, entries, &about, edit).and_then(|()| {
-                let (options, deadline) = (config.rules(about.configure_builder(&mut builder)), config.deadline);
+            let result = add_objects(&mut builder, entries, &about, edit).and_then(|()| {
+                let (options, deadline) =
+                    (config.simulation_options(about.configure_builder(&mut builder)), config.deadline);
                 let (cluster, begun) = (builder.finish(Clock::wall(), options), Instant::now());
                 let result = job(&cluster, &about, &mut || !cancelled.is_cancelled() && begun.elapsed() < deadline);
                 if cancelled.is_cancelled() { Err("the simulation was cancelled".to_owned()) } else { Ok(result) }
@@ -99,9 +100,10 @@ impl Planner {
         };
         let thread = std::thread::Builder::new().name("planner".to_owned()).spawn(work);
         thread.map_err(|error| format!("cannot start the planner thread: {error}"))?;
-        let result =
-            result.await.map_err(|_| "the planner thread panicked; this is a bug in Belay, see the log for details")??;
-        Ok(Done { result, is_current: *self.0.changes.borrow() == changes })
+        let result = result
+            .await
+            .map_err(|_| "the planner thread panicked; this is a bug in Belay, see the log for details")??;
+        Ok(JobResult { result, is_current: *self.0.changes.borrow() == changes })
     }
 
     /// Returns a cached cluster-scoped object, including its `resourceVersion`.
@@ -116,13 +118,13 @@ impl Planner {
 
     /// Returns all cached objects of a kind, sorted by name.
     pub fn objects(&self, kind: Kind) -> Vec<Object> {
-        let entries = self.0.cache.load().as_ref().map(|kept| kept.0.objects.of(kind));
+        let entries = self.0.cache.load().as_ref().map(|kept| kept.0.objects.of_kind(kind));
         entries.iter().flatten().filter_map(|entry| entry.object().ok()).collect()
     }
 
     /// Returns whether the cache exists and is synced. Until then, an object that is not found may still exist.
     pub fn is_synced(&self) -> bool {
-        self.0.cache.load().as_ref().is_some_and(|kept| kept.0.refusals().is_ok())
+        self.0.cache.load().as_ref().is_some_and(|kept| kept.0.denied_kinds().is_ok())
     }
 
     /// Returns a counter of changes to the planner's inputs. It also notifies when the cache's sync state changes.
@@ -132,16 +134,22 @@ impl Planner {
 
     /// Requests a new plan without waiting for `consolidation.interval`.
     pub fn request_replan(&self) {
-        self.0.at_once.notify_one();
+        self.0.replan.notify_one();
     }
 
     /// Waits for [`Planner::request_replan`].
     pub(super) async fn replan_requested(&self) {
-        self.0.at_once.notified().await;
+        self.0.replan.notified().await;
     }
 
     /// Maintains the cache while this replica is the leader, until `stop` is cancelled or a watch ends unexpectedly.
-    pub async fn keep_cache(self, like: Watches, namespace: String, lead: Arc<Leadership>, stop: CancellationToken) {
+    pub async fn maintain_cache(
+        self,
+        like: Watches,
+        namespace: String,
+        lead: Arc<Leadership>,
+        stop: CancellationToken,
+    ) {
         let mut leads = lead.changes();
         while matches!(stop.run_until_cancelled(async { leads.wait_for(|it| *it).await.is_ok() }).await, Some(true)) {
             let ended = stop.child_token();
@@ -159,7 +167,7 @@ impl Planner {
             ended.cancel();
             self.0.cache.store(None);
             // Do not report stopped watches as failing.
-            kept.0.health().for_each(Health::absent);
+            kept.0.health().for_each(Health::mark_absent);
             if let Some(task) = failed {
                 return tracing::error!(task, "a watch of the consolidation planner ended unexpectedly");
             }
@@ -171,12 +179,12 @@ impl Planner {
 async fn poll_unwatched_changes(cache: &Cache) {
     let (mut before, mut asked) = (None, Instant::now());
     loop {
-        let now = cache.refusals().ok();
+        let now = cache.denied_kinds().ok();
         if now != before {
             cache.objects.wake();
             before = now;
         }
-        if asked.elapsed() > super::cache::ASK_AGAIN {
+        if asked.elapsed() > super::cache::REFRESH_INTERVAL {
             asked = Instant::now();
             // The plan controller reports any error.
             drop(cache.cluster_info().await);
@@ -185,10 +193,10 @@ async fn poll_unwatched_changes(cache: &Cache) {
     }
 }
 
-fn fill(
+fn add_objects(
     builder: &mut Builder,
     entries: Vec<Entry>,
-    about: &Read,
+    about: &InputInfo,
     mut edit: impl FnMut(&mut Object) -> bool,
 ) -> Result<(), String> {
     // Skip kinds that Belay can no longer read, because their cached objects are stale.
@@ -196,7 +204,7 @@ fn fill(
         let wrong = |error| format!("cannot parse {} {}: {error}", entry.kind().name(), entry.name());
         let mut object = entry.object().map_err(wrong)?;
         if edit(&mut object) {
-            builder.take(object);
+            builder.add_object(object);
         }
     }
     Ok(())

@@ -26,7 +26,7 @@ use belay_cluster::apply::plans::ensure;
 use belay_cluster::apply::{Applier, ApplyError, belay_patch_params, with_timeout};
 
 /// Maximum number of characters in an Event's note. The API server accepts 1,024 bytes.
-const NOTE: usize = 1000;
+const MAX_NOTE_CHARS: usize = 1000;
 
 /// The API server's default retention for Events (`--event-ttl`).
 const EVENT_TTL: Duration = Duration::from_hours(1);
@@ -39,7 +39,7 @@ pub struct Publisher {
     /// garbage collected regardless of which version of Belay is running, if any.
     pub owner: Option<String>,
     /// The time of the last Event, by pool and blocker. A blocker can disappear and return while other nodes are removed.
-    pub told: Mutex<BTreeMap<(String, String), Instant>>,
+    pub reported_blockers: Mutex<BTreeMap<(String, String), Instant>>,
 }
 
 impl Publisher {
@@ -58,9 +58,9 @@ impl Publisher {
         let patch = Patch::Merge(json!({"metadata": {"uid": uid}, "status": status}));
         let write = api.patch_status(NAME, &params, &patch);
         self.applier.write("ConsolidationPlanStatus", OBJECT.to_owned(), write).await?;
-        let mut told = self.told.lock();
+        let mut told = self.reported_blockers.lock();
         told.retain(|_, at| at.elapsed() < EVENT_TTL);
-        for kept in status::newly_kept(&standing.status.plan, plan) {
+        for kept in status::new_blockers(&standing.status.plan, plan) {
             told.entry((kept.node_pool.clone(), kept.by.clone())).or_insert_with(|| {
                 self.applier.publish_distinct_event(&event(&uid, kept));
                 Instant::now()
@@ -87,7 +87,7 @@ fn event(uid: &str, KeptBy { node_pool, by, message }: &KeptBy) -> Event {
     let (api_version, kind) = (ConsolidationPlan::API_VERSION, ConsolidationPlan::KIND);
     let regarding = Reference { api_version, kind, name: NAME.to_owned(), uid: uid.to_owned(), field: None };
     let note = format!("No node in pool {node_pool} can be removed because of {by}: {message}");
-    let note = note.chars().take(NOTE).collect();
+    let note = note.chars().take(MAX_NOTE_CHARS).collect();
     Event {
         namespace: String::new(),
         regarding,

@@ -7,10 +7,10 @@ use belay_simulate::plan::{CommandReport, KeptBy, Plan, TIME_WAS_UP};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use belay_api::consolidation_plan::{LeftOut, Published, Total};
+use belay_api::consolidation_plan::{OmittedCounts, Published, Total};
 
 /// Maximum size of a plan in bytes. It keeps the object below 256 KiB, including metadata and execution status.
-const LARGEST: usize = 200 << 10;
+const MAX_PLAN_BYTES: usize = 200 << 10;
 
 /// A list that can be truncated, in the plan itself or in each command or lane.
 #[derive(Clone, Copy)]
@@ -28,23 +28,24 @@ enum List {
 
 /// Converts a plan to its published form. While the result is too large, the largest list is halved.
 pub(super) fn published(plan: &Plan, kept_by: Vec<KeptBy>) -> Published {
-    let (savings, nodes) = worth(plan);
+    let (savings, nodes) = totals(plan);
     let savings_per_hour = savings.map(|savings| format!("{:.4}", savings.abs()));
     let (total, pools) = (Total { nodes, savings_per_hour }, kept_by.len());
     let mut cut = Published { plan: plan.clone(), total, kept_by, left_out: None };
     let mut is_cut = false;
-    while size(&cut) > LARGEST {
+    while size(&cut) > MAX_PLAN_BYTES {
         let lists = List::ALL.into_iter().map(|list| (list.bytes(&cut), list));
         let Some((1.., list)) = lists.max_by_key(|(bytes, _)| *bytes) else { break };
         list.halve(&mut cut);
         is_cut = true;
     }
-    cut.left_out = is_cut.then(|| LeftOut { kept_by: pools - cut.kept_by.len(), ..left_out(plan, &cut.plan) });
+    cut.left_out =
+        is_cut.then(|| OmittedCounts { kept_by: pools - cut.kept_by.len(), ..count_omitted(plan, &cut.plan) });
     cut
 }
 
 /// Returns the total savings of all commands, if known, and the number of nodes that they remove.
-fn worth(plan: &Plan) -> (Option<f64>, usize) {
+fn totals(plan: &Plan) -> (Option<f64>, usize) {
     let savings = commands(plan).map(|command| command.savings_per_hour.as_ref()?.parse::<f64>().ok());
     (savings.sum(), commands(plan).map(|command| command.nodes.len()).sum())
 }
@@ -55,7 +56,7 @@ fn worth(plan: &Plan) -> (Option<f64>, usize) {
 pub(super) fn is_no_better(old: &Plan, new: &Plan) -> bool {
     let known = |plan: &Plan| {
         let savings = commands(plan).filter_map(|command| command.savings_per_hour.as_ref()?.parse::<f64>().ok());
-        (savings.sum::<f64>(), worth(plan).1)
+        (savings.sum::<f64>(), totals(plan).1)
     };
     new.next_lane.is_some() && known(new) <= known(old)
 }
@@ -124,11 +125,11 @@ fn halve<'a, T: 'a>(lists: impl IntoIterator<Item = &'a mut Vec<T>>) {
     }
 }
 
-fn left_out(whole: &Plan, cut: &Plan) -> LeftOut {
+fn count_omitted(whole: &Plan, cut: &Plan) -> OmittedCounts {
     let of_commands = |length: fn(&CommandReport) -> usize| {
         commands(whole).zip(commands(cut)).map(|(whole, cut)| length(whole) - length(cut)).sum()
     };
-    LeftOut {
+    OmittedCounts {
         further: whole.further.len() - cut.further.len(),
         lanes: whole.lanes.len() - cut.lanes.len(),
         excluded: whole.excluded.len() - cut.excluded.len(),
@@ -160,10 +161,11 @@ fn sizes<T: Serialize>(entries: &[T]) -> usize {
 /// many node sets were searched. The patch includes only fields that appear in one of the two plans.
 pub(super) fn patch(standing: &Map<String, Value>, new: &Published) -> Option<Map<String, Value>> {
     let Ok(Value::Object(new)) = serde_json::to_value(new) else { return None };
-    (substance(standing.clone()) != substance(new.clone())).then(|| replacing(standing, new))
+    (without_volatile_fields(standing.clone()) != without_volatile_fields(new.clone()))
+        .then(|| replacement_patch(standing, new))
 }
 
-fn substance(mut plan: Map<String, Value>) -> Map<String, Value> {
+fn without_volatile_fields(mut plan: Map<String, Value>) -> Map<String, Value> {
     plan.remove("plannedFor");
     let lanes = plan.get_mut("lanes").and_then(Value::as_array_mut).into_iter().flatten();
     for lane in lanes.filter_map(Value::as_object_mut) {
@@ -176,17 +178,17 @@ fn substance(mut plan: Map<String, Value>) -> Map<String, Value> {
 }
 
 /// Builds a merge patch that replaces `old` with `new`, by setting removed fields to `null`.
-fn replacing(old: &Map<String, Value>, mut new: Map<String, Value>) -> Map<String, Value> {
+fn replacement_patch(old: &Map<String, Value>, mut new: Map<String, Value>) -> Map<String, Value> {
     for (key, old) in old {
         if let (Value::Object(old), Value::Object(new)) = (old, new.entry(key).or_insert(Value::Null)) {
-            *new = replacing(old, std::mem::take(new));
+            *new = replacement_patch(old, std::mem::take(new));
         }
     }
     new
 }
 
 /// Returns the pool blockers that the stored plan does not list, so that each is reported once across leaders.
-pub(super) fn newly_kept<'a>(standing: &Map<String, Value>, new: &'a Published) -> Vec<&'a KeptBy> {
+pub(super) fn new_blockers<'a>(standing: &Map<String, Value>, new: &'a Published) -> Vec<&'a KeptBy> {
     let told = standing.get("keptBy").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
     let is_told = |one: &KeptBy| told.iter().any(|told| told["nodePool"] == one.node_pool && told["by"] == one.by);
     new.kept_by.iter().filter(|one| !is_told(one)).collect()

@@ -5,34 +5,34 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::*;
-use belay_cluster::testing::{self, ApiServer, Asked, Reply};
+use belay_cluster::testing::{self, ApiServer, RecordedRequest, Reply};
 use belay_cluster::watch::discovery::Resources;
 
 /// Generous timeout for background work on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 const INTERVAL: Duration = Duration::from_mins(1);
 
 /// The mock API server's handling of the probe's eviction.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Way {
+enum Connectivity {
     Open,
     Blocked,
     Forbidden,
 }
 
 struct Stored {
-    way: Way,
+    connectivity: Connectivity,
     events: Vec<Value>,
 }
 
 impl Stored {
-    fn answer(&mut self, asked: &Asked) -> Reply {
-        if asked.what.starts_with("POST /apis/events.k8s.io/") {
+    fn answer(&mut self, asked: &RecordedRequest) -> Reply {
+        if asked.method_and_path.starts_with("POST /apis/events.k8s.io/") {
             self.events.push(asked.body.clone());
             return Reply::Json(asked.body.clone());
         }
-        if asked.what.starts_with("GET /apis/admissionregistration.k8s.io/") {
+        if asked.method_and_path.starts_with("GET /apis/admissionregistration.k8s.io/") {
             let entry = |name: &str, path: &str| {
                 let service = json!({ "namespace": "belay-system", "name": "belay-webhook", "path": path });
                 json!({ "name": name, "sideEffects": "None", "admissionReviewVersions": ["v1"],
@@ -45,42 +45,51 @@ impl Stored {
             }));
         }
         let nonce = asked.body["metadata"]["annotations"][ANNOTATION].as_str().expect("an eviction with a nonce");
-        match self.way {
-            Way::Open => Reply::NoSuchPod(vec![echo(nonce, "belay-webhook-1").unwrap()]),
-            Way::Blocked => Reply::NoSuchPod(Vec::new()),
-            Way::Forbidden => Reply::Status(403, "forbidden"),
+        match self.connectivity {
+            Connectivity::Open => Reply::NoSuchPod(vec![echo(nonce, "belay-webhook-1").unwrap()]),
+            Connectivity::Blocked => Reply::NoSuchPod(Vec::new()),
+            Connectivity::Forbidden => Reply::Status(403, "forbidden"),
         }
     }
 }
 
-struct Stage {
+struct Fixture {
     stored: Arc<Mutex<Stored>>,
-    work: Controller,
+    controller: Controller,
     _api: ApiServer,
 }
 
-async fn stage() -> Stage {
-    let stored = Arc::new(Mutex::new(Stored { way: Way::Open, events: Vec::new() }));
+async fn fixture() -> Fixture {
+    let stored = Arc::new(Mutex::new(Stored { connectivity: Connectivity::Open, events: Vec::new() }));
     let answering = Arc::clone(&stored);
     let api = ApiServer::start(move |asked| answering.lock().answer(asked)).await;
     let (applier, leadership, metrics) =
         testing::leading_applier(&api, Resources::default(), Some("belay-controller-0"));
     let own_pod = OwnPod { namespace: "belay-system".into(), name: "belay-controller-0".into(), uid: "own".into() };
     let prober = Prober::new(api.client.clone(), "belay-system".into(), "belay".into());
-    let memory = Memory::default();
-    let work = Controller { prober, interval: INTERVAL, own_pod, leadership, applier, metrics, memory, unread: None };
-    Stage { stored, work, _api: api }
+    let memory = ProbeHistory::default();
+    let work = Controller {
+        prober,
+        interval: INTERVAL,
+        own_pod,
+        leadership,
+        applier,
+        metrics,
+        memory,
+        last_config_error: None,
+    };
+    Fixture { stored, controller: work, _api: api }
 }
 
-impl Stage {
-    async fn probe(&mut self, way: Way) -> Duration {
-        self.stored.lock().way = way;
-        self.work.probe().await
+impl Fixture {
+    async fn probe(&mut self, way: Connectivity) -> Duration {
+        self.stored.lock().connectivity = way;
+        self.controller.probe().await
     }
 
     /// Returns the value of `belay_probe_reached`.
     fn reached(&self) -> Option<String> {
-        let text = self.work.metrics.encode().unwrap();
+        let text = self.controller.metrics.encode().unwrap();
         text.lines().find_map(|line| Some(line.strip_prefix("belay_probe_reached ")?.to_owned()))
     }
 
@@ -94,17 +103,17 @@ impl Stage {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, next).await.expect("timed out waiting for an Event")
+        tokio::time::timeout(TIMEOUT, next).await.expect("timed out waiting for an Event")
     }
 }
 
 #[tokio::test]
-async fn an_outage_is_told_once_on_the_controllers_own_pod_and_so_is_its_end() {
-    let mut stage = stage().await;
-    assert_eq!(stage.probe(Way::Open).await, INTERVAL);
+async fn outage_and_recovery_each_publish_one_event() {
+    let mut stage = fixture().await;
+    assert_eq!(stage.probe(Connectivity::Open).await, INTERVAL);
     assert_eq!(stage.reached().as_deref(), Some("1"));
     for _ in 0..4 {
-        assert_eq!(stage.probe(Way::Blocked).await, ASK_AGAIN, "probes more often during an outage");
+        assert_eq!(stage.probe(Connectivity::Blocked).await, RETRY_INTERVAL, "probes more often during an outage");
         assert_eq!(stage.reached().as_deref(), Some("0"), "at the first miss");
     }
     let lost = stage.event().await;
@@ -113,7 +122,7 @@ async fn an_outage_is_told_once_on_the_controllers_own_pod_and_so_is_its_end() {
         "name": "belay-controller-0", "uid": "own" });
     assert_eq!(lost["regarding"], regarding);
     assert!(lost["note"].as_str().unwrap().contains("no webhook replica answered"), "{lost}");
-    assert_eq!(stage.probe(Way::Open).await, INTERVAL);
+    assert_eq!(stage.probe(Connectivity::Open).await, INTERVAL);
     let back = stage.event().await;
     assert_eq!((&back["reason"], &back["type"]), (&json!("WebhookReached"), &json!("Normal")));
     assert_eq!(stage.reached().as_deref(), Some("1"));
@@ -121,29 +130,29 @@ async fn an_outage_is_told_once_on_the_controllers_own_pod_and_so_is_its_end() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_asked_is_not_said() {
-    let mut stage = stage().await;
-    stage.probe(Way::Open).await;
+async fn forbidden_probe_reports_no_reachability() {
+    let mut stage = fixture().await;
+    stage.probe(Connectivity::Open).await;
     for _ in 0..3 {
-        stage.probe(Way::Forbidden).await;
+        stage.probe(Connectivity::Forbidden).await;
         assert_eq!(stage.reached(), None);
     }
-    let text = stage.work.metrics.encode().unwrap();
+    let text = stage.controller.metrics.encode().unwrap();
     assert!(text.contains("belay_probes_total{result=\"Refused\"} 3"), "{text}");
-    stage.probe(Way::Blocked).await;
-    stage.probe(Way::Blocked).await;
+    stage.probe(Connectivity::Blocked).await;
+    stage.probe(Connectivity::Blocked).await;
     assert_eq!(stage.event().await["reason"], "WebhookNotReached", "this is the first Event");
 }
 
 #[tokio::test]
-async fn who_does_not_lead_neither_asks_nor_says_what_was_so_before() {
-    let mut stage = stage().await;
-    stage.probe(Way::Open).await;
-    let (leadership, metrics) = (Arc::clone(&stage.work.leadership), Arc::clone(&stage.work.metrics));
-    stage.stored.lock().way = Way::Blocked;
+async fn follower_does_not_probe_and_clears_metrics() {
+    let mut stage = fixture().await;
+    stage.probe(Connectivity::Open).await;
+    let (leadership, metrics) = (Arc::clone(&stage.controller.leadership), Arc::clone(&stage.controller.metrics));
+    stage.stored.lock().connectivity = Connectivity::Blocked;
     leadership.lose();
-    let Stage { work, stored, _api: api } = stage;
-    api.asked();
+    let Fixture { controller: work, stored, _api: api } = stage;
+    api.take_requests();
     let stop = CancellationToken::new();
     let running = tokio::spawn(work.run(stop.clone()));
     let is_served = |value: &str| metrics.encode().unwrap().contains(&format!("belay_probe_reached {value}\n"));
@@ -153,10 +162,10 @@ async fn who_does_not_lead_neither_asks_nor_says_what_was_so_before() {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, waiting).await.expect("timed out waiting for the condition");
+        tokio::time::timeout(TIMEOUT, waiting).await.expect("timed out waiting for the condition");
     };
     until(&|| !is_served("1")).await;
-    assert!(api.asked().is_empty() && !is_served("0"));
+    assert!(api.take_requests().is_empty() && !is_served("0"));
     leadership.win();
     until(&|| is_served("0")).await;
     stop.cancel();

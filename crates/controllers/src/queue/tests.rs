@@ -7,12 +7,12 @@ use tokio::task::JoinHandle;
 use super::*;
 
 /// Generous timeout for a busy machine.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A reconciler with numeric keys. Each reconcile blocks until the test ends it.
-struct Numbers {
+struct MockReconciler {
     shared: Arc<Shared>,
-    looks: mpsc::UnboundedSender<Look>,
+    calls: mpsc::UnboundedSender<ReconcileCall>,
     observed: watch::Sender<Option<bool>>,
 }
 
@@ -21,23 +21,23 @@ struct Shared {
     dirty: Mutex<BTreeSet<u32>>,
     changed: Notify,
     all: Mutex<BTreeSet<u32>>,
-    under_way: Mutex<BTreeSet<u32>>,
-    most_at_once: Mutex<usize>,
+    in_flight: Mutex<BTreeSet<u32>>,
+    max_in_flight: Mutex<usize>,
 }
 
 /// A reconcile in progress.
-struct Look {
+struct ReconcileCall {
     key: u32,
     end: oneshot::Sender<Option<Timestamp>>,
 }
 
-impl Look {
+impl ReconcileCall {
     fn end(self, wake: Option<Timestamp>) {
         self.end.send(wake).expect("the loop waits for it");
     }
 }
 
-impl Reconciler for Numbers {
+impl Reconciler for MockReconciler {
     type Key = u32;
 
     async fn changed(&self) {
@@ -54,16 +54,16 @@ impl Reconciler for Numbers {
     }
 
     async fn reconcile(&self, key: &u32) -> Option<Timestamp> {
-        assert!(self.shared.under_way.lock().insert(*key), "{key} is reconciled concurrently");
-        let now = self.shared.under_way.lock().len();
+        assert!(self.shared.in_flight.lock().insert(*key), "{key} is reconciled concurrently");
+        let now = self.shared.in_flight.lock().len();
         {
-            let mut most = self.shared.most_at_once.lock();
+            let mut most = self.shared.max_in_flight.lock();
             *most = now.max(*most);
         }
         let (end, ended) = oneshot::channel();
-        self.looks.send(Look { key: *key, end }).expect("the test listens");
+        self.calls.send(ReconcileCall { key: *key, end }).expect("the test listens");
         let wake = ended.await.expect("the test ends each reconcile");
-        self.shared.under_way.lock().remove(key);
+        self.shared.in_flight.lock().remove(key);
         wake
     }
 
@@ -81,7 +81,7 @@ const URGENT: u32 = 1000;
 /// A running queue.
 struct Running {
     shared: Arc<Shared>,
-    looks: mpsc::UnboundedReceiver<Look>,
+    calls: mpsc::UnboundedReceiver<ReconcileCall>,
     observed: watch::Receiver<Option<bool>>,
     leadership: Arc<Leadership>,
     health: Health,
@@ -94,20 +94,20 @@ fn start(all: impl IntoIterator<Item = u32>) -> Running {
     let shared = Arc::new(Shared { all: Mutex::new(all.into_iter().collect()), ..Shared::default() });
     let (sender, looks) = mpsc::unbounded_channel();
     let (observing, observed) = watch::channel(None);
-    let numbers = Numbers { shared: Arc::clone(&shared), looks: sender, observed: observing };
+    let numbers = MockReconciler { shared: Arc::clone(&shared), calls: sender, observed: observing };
     let (leadership, stop) = (Arc::new(Leadership::default()), CancellationToken::new());
     let health = Health::new("numbers", Gauge::default());
     let task = tokio::spawn({
         let (leadership, stop, health) = (Arc::clone(&leadership), stop.clone(), health.clone());
         async move { run(numbers, &leadership, &[health], stop).await }
     });
-    Running { shared, looks, observed, leadership, health, stop, task }
+    Running { shared, calls: looks, observed, leadership, health, stop, task }
 }
 
 /// Starts a queue as the leader with a synced cache.
 fn leading(all: impl IntoIterator<Item = u32>) -> Running {
     let running = start(all);
-    running.health.absent();
+    running.health.mark_absent();
     running.leadership.win();
     running
 }
@@ -119,19 +119,19 @@ impl Running {
     }
 
     /// Waits for the next reconcile to start.
-    async fn next(&mut self) -> Look {
-        tokio::time::timeout(PATIENCE, self.looks.recv()).await.expect("no reconcile started").unwrap()
+    async fn next(&mut self) -> ReconcileCall {
+        tokio::time::timeout(TIMEOUT, self.calls.recv()).await.expect("no reconcile started").unwrap()
     }
 
     /// Asserts that this key is reconciled next, and ends that reconcile.
-    async fn looks_at(&mut self, key: u32, wake: Option<Timestamp>) {
+    async fn expect_reconcile(&mut self, key: u32, wake: Option<Timestamp>) {
         let look = self.next().await;
         assert_eq!(look.key, key);
         look.end(wake);
     }
 
     /// Asserts that these keys are reconciled next, in any order, and ends each reconcile.
-    async fn looks_at_all(&mut self, keys: impl IntoIterator<Item = u32>) {
+    async fn expect_reconciles(&mut self, keys: impl IntoIterator<Item = u32>) {
         let mut keys: BTreeSet<_> = keys.into_iter().collect();
         while !keys.is_empty() {
             let look = self.next().await;
@@ -143,21 +143,21 @@ impl Running {
     /// Waits until the queue observes this leadership state.
     async fn observes(&mut self, leading: bool) {
         let seen = self.observed.wait_for(|seen| *seen == Some(leading));
-        tokio::time::timeout(PATIENCE, seen).await.expect("the leadership state was not observed").unwrap();
+        tokio::time::timeout(TIMEOUT, seen).await.expect("the leadership state was not observed").unwrap();
     }
 
     /// Waits until the queue has taken all changed keys.
-    async fn takes(&self) {
+    async fn wait_until_taken(&self) {
         let taken = async {
             while !self.shared.dirty.lock().is_empty() {
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(PATIENCE, taken).await.expect("the changed keys were not taken");
+        tokio::time::timeout(TIMEOUT, taken).await.expect("the changed keys were not taken");
     }
 
     async fn ended(self) {
-        tokio::time::timeout(PATIENCE, self.task).await.expect("the loop does not end").unwrap();
+        tokio::time::timeout(TIMEOUT, self.task).await.expect("the loop does not end").unwrap();
     }
 }
 
@@ -171,49 +171,49 @@ fn never() -> Timestamp {
 }
 
 #[tokio::test]
-async fn what_changed_is_looked_at_and_again_when_its_time_has_come() {
+async fn key_is_reconciled_on_change_and_on_timer() {
     let mut running = leading([]);
     running.touch([1]);
     let wake = within(50);
-    running.looks_at(1, Some(wake)).await;
-    running.looks_at(1, None).await;
+    running.expect_reconcile(1, Some(wake)).await;
+    running.expect_reconcile(1, None).await;
     assert!(Clock::wall() >= wake, "not before");
     // Without a timer, key 1 is reconciled only when it changes, so key 2 is next.
     running.touch([2]);
-    running.looks_at(2, None).await;
+    running.expect_reconcile(2, None).await;
     running.touch([1]);
-    running.looks_at(1, None).await;
+    running.expect_reconcile(1, None).await;
 }
 
 #[tokio::test]
-async fn a_change_before_its_time_is_looked_at_at_once_and_sets_the_time_anew() {
+async fn change_reconciles_immediately_and_resets_timer() {
     let mut running = leading([]);
     running.touch([1]);
-    running.looks_at(1, Some(never())).await;
+    running.expect_reconcile(1, Some(never())).await;
     running.touch([1]);
     let wake = within(50);
-    running.looks_at(1, Some(wake)).await;
-    running.looks_at(1, Some(never())).await;
+    running.expect_reconcile(1, Some(wake)).await;
+    running.expect_reconcile(1, Some(never())).await;
     assert!(Clock::wall() >= wake, "the later time counts");
     running.touch([2]);
-    running.looks_at(2, None).await;
+    running.expect_reconcile(2, None).await;
 }
 
 #[tokio::test]
-async fn nothing_is_looked_at_twice_at_once_and_what_changes_meanwhile_comes_after() {
+async fn change_during_reconcile_waits_for_it_to_finish() {
     let mut running = leading([]);
     running.touch([1]);
     let first = running.next().await;
     for other in [2, 3] {
         running.touch([1, other]);
-        running.looks_at(other, None).await;
+        running.expect_reconcile(other, None).await;
     }
     first.end(Some(never()));
-    running.looks_at(1, None).await;
+    running.expect_reconcile(1, None).await;
 }
 
 #[tokio::test]
-async fn no_more_are_under_way_than_may_be_and_none_is_forgotten() {
+async fn concurrency_is_limited_and_no_key_is_lost() {
     let mut running = leading([]);
     running.touch(0..50);
     let mut under_way = Vec::new();
@@ -228,11 +228,11 @@ async fn no_more_are_under_way_than_may_be_and_none_is_forgotten() {
         assert!(seen.insert(next.key), "{} was reconciled twice", next.key);
         under_way.push(next);
     }
-    assert_eq!(*running.shared.most_at_once.lock(), CONCURRENCY);
+    assert_eq!(*running.shared.max_in_flight.lock(), CONCURRENCY);
 }
 
 #[tokio::test]
-async fn what_somebody_waits_for_goes_before_what_is_due_already() {
+async fn urgent_key_overtakes_due_keys() {
     let mut running = leading([]);
     running.touch(0..50);
     let mut under_way = Vec::new();
@@ -246,48 +246,48 @@ async fn what_somebody_waits_for_goes_before_what_is_due_already() {
     for look in under_way.into_iter().chain([next]) {
         look.end(None);
     }
-    running.looks_at_all(16..50).await;
+    running.expect_reconciles(16..50).await;
 }
 
 #[tokio::test]
-async fn who_does_not_lead_looks_at_nothing_and_a_new_leader_at_everything_once() {
+async fn follower_skips_work_and_new_leader_reconciles_every_key() {
     let mut running = start([1, 2, 3]);
-    running.health.absent();
+    running.health.mark_absent();
     running.touch([1, 9]);
-    running.takes().await;
+    running.wait_until_taken().await;
     running.leadership.win();
-    running.looks_at_all([1, 2, 3]).await;
+    running.expect_reconciles([1, 2, 3]).await;
     running.touch([9]);
-    running.looks_at(9, None).await;
+    running.expect_reconcile(9, None).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_leads_already_looks_at_everything_at_once() {
+async fn existing_leader_reconciles_every_key_immediately() {
     let begun = tokio::time::Instant::now();
-    leading([1, 2]).looks_at_all([1, 2]).await;
+    leading([1, 2]).expect_reconciles([1, 2]).await;
     assert!(begun.elapsed() < Duration::from_secs(1), "{:?}", begun.elapsed());
 }
 
 #[tokio::test]
-async fn everything_is_looked_at_once_after_the_lead_was_lost_and_won_again() {
+async fn regained_leadership_reconciles_every_key_once() {
     let mut running = leading([1, 2]);
-    running.looks_at_all([1, 2]).await;
+    running.expect_reconciles([1, 2]).await;
     running.touch([2]);
     let late = running.next().await;
     running.leadership.lose();
     running.observes(false).await;
     running.touch([1, 3]);
-    running.takes().await;
+    running.wait_until_taken().await;
     // A reconcile that started on the leader finishes, but its requeue time is dropped.
     late.end(Some(never()));
     running.leadership.win();
-    running.looks_at_all([1, 2]).await;
+    running.expect_reconciles([1, 2]).await;
     running.touch([4]);
-    running.looks_at(4, None).await;
+    running.expect_reconcile(4, None).await;
 }
 
 #[tokio::test]
-async fn a_lead_that_runs_out_ends_without_anybody_saying_so() {
+async fn expired_lease_is_detected_without_notification() {
     let mut running = leading([1]);
     let look = running.next().await;
     running.leadership.expire();
@@ -295,13 +295,13 @@ async fn a_lead_that_runs_out_ends_without_anybody_saying_so() {
     running.observes(false).await;
     look.end(None);
     running.leadership.win();
-    running.looks_at_all([1]).await;
+    running.expect_reconciles([1]).await;
     running.touch([3]);
-    running.looks_at(3, None).await;
+    running.expect_reconcile(3, None).await;
 }
 
 #[tokio::test]
-async fn nothing_is_looked_at_before_the_caches_are_filled() {
+async fn queue_waits_for_cache_sync() {
     let mut running = start([1]);
     running.leadership.win();
     running.touch([2]);
@@ -309,9 +309,9 @@ async fn nothing_is_looked_at_before_the_caches_are_filled() {
     for _ in 0..100 {
         tokio::task::yield_now().await;
     }
-    assert!(running.looks.try_recv().is_err());
-    running.health.absent();
-    running.looks_at_all([1, 2]).await;
+    assert!(running.calls.try_recv().is_err());
+    running.health.mark_absent();
+    running.expect_reconciles([1, 2]).await;
 
     let running = start([1]);
     running.stop.cancel();
@@ -319,7 +319,7 @@ async fn nothing_is_looked_at_before_the_caches_are_filled() {
 }
 
 #[tokio::test]
-async fn told_to_stop_it_ends_what_is_under_way_and_begins_nothing_new() {
+async fn stop_finishes_running_reconciles_and_starts_none() {
     let mut running = leading([]);
     running.touch([1, 2]);
     let (one, two) = (running.next().await, running.next().await);
@@ -332,29 +332,29 @@ async fn told_to_stop_it_ends_what_is_under_way_and_begins_nothing_new() {
         running.touch([look.key, 3]);
         look.end(Some(within(0)));
     }
-    let mut looks = std::mem::replace(&mut running.looks, mpsc::unbounded_channel().1);
+    let mut looks = std::mem::replace(&mut running.calls, mpsc::unbounded_channel().1);
     running.ended().await;
     assert!(looks.recv().await.is_none(), "a reconcile started after the stop");
 }
 
 #[test]
-fn the_urgent_go_first_and_the_others_in_their_order() {
-    let mut due = Due::default();
+fn due_queue_is_fifo_with_urgent_keys_first() {
+    let mut due = DueQueue::default();
     for (key, is_urgent) in [("z", false), ("a", false), ("m", false), ("u", true), ("m", true), ("z", false)] {
         due.insert(key, is_urgent);
     }
     assert_eq!(due.take(2, &HashSet::from(["u"])), ["m", "z"], "a key that is being reconciled waits");
     assert_eq!(due.take(9, &HashSet::new()), ["u", "a"]);
-    assert!(due.take(9, &HashSet::new()).is_empty() && due.known.is_empty());
+    assert!(due.take(9, &HashSet::new()).is_empty() && due.queued.is_empty());
     due.insert("m", false);
     assert_eq!(due.take(9, &HashSet::new()), ["m"], "it may become due again");
 }
 
 #[test]
-fn what_is_due_is_taken_once_and_the_soonest_sets_the_sleep() {
+fn timers_fire_once_and_earliest_sets_the_sleep() {
     let at = |second| Timestamp::from_second(second).unwrap();
     let mut wakes = RequeueTimers::default();
-    assert_eq!(wakes.sleep(at(0)), LONGEST_SLEEP);
+    assert_eq!(wakes.sleep(at(0)), MAX_SLEEP);
     wakes.insert("later", at(3));
     wakes.insert("moved", at(9));
     wakes.insert("moved", at(2));
@@ -362,11 +362,11 @@ fn what_is_due_is_taken_once_and_the_soonest_sets_the_sleep() {
     assert_eq!(wakes.take_due(at(2)), BTreeSet::from(["moved"]));
     assert_eq!(wakes.take_due(at(2)), BTreeSet::new());
     wakes.remove(&"later");
-    assert_eq!(wakes.sleep(at(0)), LONGEST_SLEEP);
+    assert_eq!(wakes.sleep(at(0)), MAX_SLEEP);
 }
 
 #[test]
-fn a_failed_write_is_tried_again_soon_unless_somebody_must_act_first() {
+fn failed_write_is_retried_soon_unless_rejected() {
     let now = Timestamp::from_second(1_800_000_000).unwrap();
     let (object, message) = (|| "Pod ci/w".to_owned(), || "words".to_owned());
     let table = [
@@ -378,13 +378,13 @@ fn a_failed_write_is_tried_again_soon_unless_somebody_must_act_first() {
         (ApplyError::Refused { object: object(), message: message() }, RETRY_REFUSED),
     ];
     for (error, pause) in table {
-        assert_eq!(again(&error, now), now + pause, "{error}");
+        assert_eq!(retry_at(&error, now), now + pause, "{error}");
     }
-    assert_eq!(again(&ApplyError::Gone { object: object() }, Timestamp::MAX), Timestamp::MAX);
+    assert_eq!(retry_at(&ApplyError::Gone { object: object() }, Timestamp::MAX), Timestamp::MAX);
 }
 
 #[test]
-fn a_pods_writes_that_fail_one_after_the_other_wait_for_longer_each_time() {
+fn consecutive_pod_write_failures_back_off() {
     let now = Timestamp::from_second(1_800_000_000).unwrap();
     let pod = PodKey::new("ci", "w");
     let (object, message) = (|| "Pod ci/w".to_owned(), || "words".to_owned());
@@ -396,23 +396,25 @@ fn a_pods_writes_that_fail_one_after_the_other_wait_for_longer_each_time() {
     ];
     for (error, seconds) in table {
         let failures = Failures::default();
-        let pause = || pod_failed(&pod, "not written", &error, failures.add(&pod), now).duration_since(now).as_secs();
+        let pause = || {
+            handle_pod_write_error(&pod, "not written", &error, failures.add(&pod), now).duration_since(now).as_secs()
+        };
         let pauses: Vec<_> = seconds.iter().map(|_| pause()).collect();
         assert_eq!(pauses, seconds, "{error}");
-        assert_eq!(pod_failed(&pod, "not written", &error, u32::MAX, Timestamp::MAX), Timestamp::MAX);
+        assert_eq!(handle_pod_write_error(&pod, "not written", &error, u32::MAX, Timestamp::MAX), Timestamp::MAX);
         failures.forget(&pod);
         assert_eq!(failures.add(&pod), 0);
     }
 }
 
 #[test]
-fn what_was_written_is_awaited_until_another_version_is_seen() {
+fn write_is_pending_until_cache_has_new_version() {
     let old = |uid: &str, version: &str| Superseded { uid: uid.into(), version: version.into() };
     let seen = |versions: &[(&str, &str)]| {
         let owned: Vec<_> = versions.iter().map(|(uid, version)| ((*uid).to_owned(), (*version).to_owned())).collect();
         owned.into_iter()
     };
-    let written = Written::default();
+    let written = PendingWrites::default();
     assert!(!written.is_cache_stale(&1, seen(&[("a", "1")])), "nothing was written");
     written.add(&1, vec![old("a", "1")]);
     written.add(&1, vec![old("b", "5"), old("a", "2")]);

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn a_value_holds_as_long_as_karpenter_says() {
+fn annotation_value_is_parsed_like_karpenter() {
     let at = |second| Timestamp::from_second(second).unwrap();
     let table = [
         ("true", None, DoNotDisrupt::Always),
@@ -9,10 +9,10 @@ fn a_value_holds_as_long_as_karpenter_says() {
         ("-5m", Some(at(0)), DoNotDisrupt::Unreadable),
         ("5m", None, DoNotDisrupt::NotStarted),
         ("5m", Some(at(801)), DoNotDisrupt::Until(at(1101))),
-        ("5m", Some(at(700)), DoNotDisrupt::Over),
+        ("5m", Some(at(700)), DoNotDisrupt::Expired),
         ("2562047h", Some(Timestamp::MAX), DoNotDisrupt::Always),
     ];
     for (value, started, expected) in table {
-        assert_eq!(DoNotDisrupt::read(value, started, at(1000)), expected, "{value} since {started:?}");
+        assert_eq!(DoNotDisrupt::parse(value, started, at(1000)), expected, "{value} since {started:?}");
     }
 }

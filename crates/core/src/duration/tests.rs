@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn durations_are_read_as_go_reads_them() {
+fn durations_are_parsed_like_go() {
     const SECOND: i64 = 1_000_000_000;
     for (text, nanos) in [
         ("0", Some(0)),

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn a_nodepool_counts_before_a_group_and_the_groups_in_their_order() {
+fn pool_labels_are_checked_in_order_of_precedence() {
     let labels = |labels: &'static [(&str, &str)]| {
         move |key: &str| labels.iter().find(|(other, _)| *other == key).map(|(_, value)| *value)
     };
@@ -12,6 +12,6 @@ fn a_nodepool_counts_before_a_group_and_the_groups_in_their_order() {
         (&[("node-pool", "x")], None),
     ];
     for (given, expected) in table {
-        assert_eq!(of_labels(labels(given)), expected, "{given:?}");
+        assert_eq!(from_labels(labels(given)), expected, "{given:?}");
     }
 }

@@ -1,10 +1,10 @@
 use super::*;
 
 #[test]
-fn an_exhausted_budget_blocks_and_so_do_any_two() {
-    let open = BudgetStatus { is_exhausted: false, lets_unready_go: false };
+fn exhausted_or_multiple_budgets_block_eviction() {
+    let open = BudgetStatus { is_exhausted: false, allows_unready_eviction: false };
     let exhausted = BudgetStatus { is_exhausted: true, ..open };
-    let lenient = BudgetStatus { lets_unready_go: true, ..exhausted };
+    let lenient = BudgetStatus { allows_unready_eviction: true, ..exhausted };
     let table: [(&[BudgetStatus], _, _); 6] = [
         (&[], true, None),
         (&[open], true, None),

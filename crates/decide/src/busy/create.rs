@@ -23,11 +23,11 @@ pub fn first_hints(rule: &Rule, seen: &StateInputs<'_>, now: Timestamp) -> BTree
     let verdict = evaluate_state(rule, seen, now);
     let hint_state = match verdict {
         // A missing field is expected while the pod is being created.
-        _ if verdict.because.is_unknown() && !matches!(verdict.because, StateReason::OwnerMissing) => HintState::Free,
+        _ if verdict.reason.is_unknown() && !matches!(verdict.reason, StateReason::OwnerMissing) => HintState::Free,
         _ if verdict.state == State::Busy => HintState::Busy(super::reconcile::whole_seconds(now)),
         _ => HintState::Free,
     };
     let (desired, _) = hints::desired(&rule.spec.hints, hint_state, now);
     let outcome = ownership::reconcile(&Record::default(), &pod.marks, &desired, &mut Removals::default(), now);
-    outcome.write_of_pod(&Record::default()).into_iter().filter_map(|(key, value)| Some((key, value?))).collect()
+    outcome.to_patch(&Record::default()).into_iter().filter_map(|(key, value)| Some((key, value?))).collect()
 }

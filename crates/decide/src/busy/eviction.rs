@@ -19,9 +19,9 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 
 use super::evictor_timeout::evictor_timeout_warning;
-use super::reconcile::{FORGOTTEN_AFTER, since};
+use super::reconcile::{DRAIN_ABANDONED_AFTER, recorded_busy_since};
 use super::rule::{OnBusy, OnIdle, Rule, State};
-use super::state::{OwnerLookup, StateInputs, StateReason, Verdict, evaluate_state, later};
+use super::state::{OwnerLookup, StateInputs, StateReason, Verdict, evaluate_state, saturating_add};
 use crate::answer::{Allowed, Answer, Held, format_time};
 use crate::drain::Moment;
 use crate::hold::{Request, Rules, UNRECORDED_GRACE};
@@ -40,18 +40,18 @@ const RETIRE_PICKUP_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
 #[derive(Clone, Debug)]
 pub struct Facts<'a> {
     pub rule: &'a Rule,
-    pub seen: StateInputs<'a>,
+    pub state_inputs: StateInputs<'a>,
     /// The pod's `Busy` hold.
     pub busy: Option<&'a HoldView>,
     /// The pod's `Retire` hold.
     pub retire: Option<&'a HoldView>,
     /// The source of `state_inputs`.
-    pub read: Read<'a>,
+    pub source: ReadSource<'a>,
 }
 
 /// The source of a pod's state inputs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Read<'a> {
+pub enum ReadSource<'a> {
     /// The cache.
     Cached,
     /// A live read from the API server.
@@ -64,11 +64,11 @@ pub enum Read<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Memory {
     /// Time of the first eviction request to this replica during this job, or during an earlier job of the same drain.
-    pub first: Moment,
+    pub first_request: Moment,
     /// The replica's uptime at the last eviction request.
-    pub last: Duration,
+    pub last_request: Duration,
     /// The pod's busy-since time at the last request. A different time means a different job.
-    pub job: Option<Timestamp>,
+    pub job_started: Option<Timestamp>,
     /// Why the pod was held. Each reason has a separate hold.
     pub reason: HoldReason,
     /// Whether this replica released the pod. A release lasts for this job and for as long as the drain continues.
@@ -90,7 +90,7 @@ impl Step {
     /// Returns whether the rule evaluated a running pod and allows its eviction, which overrides pod-only checks.
     pub fn is_allowed_by_rule(&self) -> bool {
         match self {
-            Self::Pass(passed) => *passed != PassReason::NotBegun,
+            Self::Pass(passed) => *passed != PassReason::NotStarted,
             Self::Decided(decision) => decision.release().is_some(),
             Self::ReadLive => false,
         }
@@ -107,7 +107,7 @@ pub enum PassReason {
     /// The pod is idle or done.
     Idle,
     /// The pod has not started.
-    NotBegun,
+    NotStarted,
     /// The rule allows the eviction of busy pods.
     NotHeld,
 }
@@ -151,7 +151,7 @@ fn decide_for_pod(
     memory: Option<&Memory>,
     now: Moment,
 ) -> Step {
-    let (rule, seen) = (facts.rule, &facts.seen);
+    let (rule, seen) = (facts.rule, &facts.state_inputs);
     let pod = seen.pod;
     let allow = |reason| Step::decided(Decision { answer: Answer::Allow(reason), memory: None, record: None });
     if request.uid.is_some_and(|uid| uid != &*pod.uid) {
@@ -169,14 +169,14 @@ fn decide_for_pod(
     if evictor_matches(&rules.ignore_evictors, request.evictor) {
         return allow(Allowed::IgnoredEvictor);
     }
-    let verdict = match facts.read {
-        Read::Failed(_) if rule.spec.on_unknown == super::OnUnknown::Busy => {
-            Verdict { state: State::Busy, because: StateReason::OwnerMissing, changes_at: None }
+    let verdict = match facts.source {
+        ReadSource::Failed(_) if rule.spec.on_unknown == super::OnUnknown::Busy => {
+            Verdict { state: State::Busy, reason: StateReason::OwnerMissing, changes_at: None }
         }
         _ => evaluate_state(rule, seen, now.wall),
     };
-    let retiring = facts.retire.filter(|hold| hold.is_of(HoldReason::Retire, &pod.uid));
-    let is_retired = rule.spec.on_idle == OnIdle::DeleteOwner && is_retired_by_owner(seen);
+    let retiring = facts.retire.filter(|hold| hold.is_for(HoldReason::Retire, &pod.uid));
+    let is_retired = rule.spec.on_idle == OnIdle::DeleteOwner && has_deletable_owner(seen);
     let owner_goes = is_retired && matches!(seen.owner, OwnerLookup::Owner(owner) if owner.terminating);
     let is_not_picked_up = retiring.is_some_and(|hold| is_not_picked_up(hold, now.wall));
     let context = Context { request, facts, verdict: &verdict, memory, now };
@@ -188,11 +188,11 @@ fn decide_for_pod(
         }
         State::Busy | State::Starting if rule.spec.on_busy == OnBusy::Allow => Step::Pass(PassReason::NotHeld),
         // The pod has not started, so no work can be lost.
-        State::Starting if pod.phase == PodPhase::Pending => Step::Pass(PassReason::NotBegun),
+        State::Starting if pod.phase == PodPhase::Pending => Step::Pass(PassReason::NotStarted),
         State::Busy | State::Starting => {
-            context.hold(HoldReason::Busy, facts.busy.filter(|hold| hold.is_of(HoldReason::Busy, &pod.uid)))
+            context.hold(HoldReason::Busy, facts.busy.filter(|hold| hold.is_for(HoldReason::Busy, &pod.uid)))
         }
-        State::Idle if facts.read == Read::Cached => Step::ReadLive,
+        State::Idle if facts.source == ReadSource::Cached => Step::ReadLive,
         State::Idle if is_retired && !is_not_picked_up => context.hold(HoldReason::Retire, None),
         State::Idle => Step::Pass(PassReason::Idle),
     }
@@ -200,12 +200,12 @@ fn decide_for_pod(
 
 /// Returns whether the pod has a namespaced owner. Belay never deletes a cluster-scoped owner, because a user who can
 /// create pods in one namespace could list any cluster-scoped object as their owner.
-fn is_retired_by_owner(seen: &StateInputs<'_>) -> bool {
+fn has_deletable_owner(seen: &StateInputs<'_>) -> bool {
     matches!(seen.owner, OwnerLookup::Owner(owner) if !owner.namespace.is_empty())
 }
 
 fn is_not_picked_up(hold: &HoldView, now: Timestamp) -> bool {
-    hold.status.phase == Phase::Pending && now >= later(hold.spec.requested_at, RETIRE_PICKUP_TIMEOUT)
+    hold.status.phase == Phase::Pending && now >= saturating_add(hold.spec.requested_at, RETIRE_PICKUP_TIMEOUT)
 }
 
 struct Context<'a> {
@@ -220,9 +220,10 @@ impl Context<'_> {
     fn hold(&self, reason: HoldReason, recorded: Option<&HoldView>) -> Step {
         let now = self.now;
         let limit = Duration::try_from(self.facts.rule.spec.max_busy).unwrap_or(Duration::MAX);
-        let job = since(&self.facts.seen).filter(|_| reason == HoldReason::Busy);
-        let first = Memory { first: now, last: now.uptime, job, reason, released: false };
-        let memory = Memory { last: now.uptime, job, ..self.remembered(reason, job).unwrap_or(first) };
+        let job = recorded_busy_since(&self.facts.state_inputs).filter(|_| reason == HoldReason::Busy);
+        let first = Memory { first_request: now, last_request: now.uptime, job_started: job, reason, released: false };
+        let memory =
+            Memory { last_request: now.uptime, job_started: job, ..self.remembered(reason, job).unwrap_or(first) };
         let release = |reason| {
             Step::decided(Decision {
                 answer: Answer::Allow(reason),
@@ -234,12 +235,12 @@ impl Context<'_> {
             return release(Allowed::Released);
         }
         let seconds = u32::try_from(limit.as_secs()).unwrap_or(u32::MAX);
-        let own = (memory.first.wall, deadline(memory.first.wall, seconds));
+        let own = (memory.first_request.wall, deadline(memory.first_request.wall, seconds));
         let requested_at = recorded.map_or(own.0, |hold| hold.spec.requested_at.min(own.0));
-        let of_job = job.map(|since| later(since, self.facts.rule.spec.max_busy));
+        let of_job = job.map(|since| saturating_add(since, self.facts.rule.spec.max_busy));
         let recorded_until = recorded.map(|hold| hold.spec.deadline);
         let until = [Some(own.1), recorded_until, of_job].into_iter().flatten().min().unwrap_or(own.1);
-        let held_for = now.uptime.saturating_sub(memory.first.uptime);
+        let held_for = now.uptime.saturating_sub(memory.first_request.uptime);
         if now.wall >= until || held_for >= limit {
             return release(Allowed::DeadlinePassed);
         }
@@ -247,34 +248,36 @@ impl Context<'_> {
         if recorded.is_none() && of_job.is_none() && held_for >= UNRECORDED_GRACE {
             return release(Allowed::NotRecorded);
         }
-        let record = recorded.is_none().then(|| self.spec(reason, requested_at, until));
+        let record = recorded.is_none().then(|| self.hold_spec(reason, requested_at, until));
         Step::decided(Decision { answer: Answer::Hold(self.held(reason, until)), memory: Some(memory), record })
     }
 
     /// Returns the stored memory if it applies to the current job, drain or owner deletion.
     fn remembered(&self, reason: HoldReason, job: Option<Timestamp>) -> Option<Memory> {
         let memory = self.memory.filter(|memory| memory.reason == reason)?;
-        let goes_on = self.now.uptime.saturating_sub(memory.last) < FORGOTTEN_AFTER.unsigned_abs();
-        match (memory.job, job) {
+        let goes_on = self.now.uptime.saturating_sub(memory.last_request) < DRAIN_ABANDONED_AFTER.unsigned_abs();
+        match (memory.job_started, job) {
             // Without an EvictionHold the controller cannot see the drain, so it writes a new busy-since for each job.
             (Some(_), Some(_)) if goes_on => Some(*memory),
             // The controller has now written busy-since for the job of the first request. A later time belongs to
             // another job: the drain was abandoned, or the pod was starting for a long time.
-            (None, Some(since)) if since <= later(memory.first.wall, HINTS_WRITTEN_WITHIN) => Some(*memory),
+            (None, Some(since)) if since <= saturating_add(memory.first_request.wall, HINTS_WRITTEN_WITHIN) => {
+                Some(*memory)
+            }
             (then, now) if then == now => Some(*memory),
             _ => None,
         }
     }
 
-    fn spec(&self, reason: HoldReason, requested_at: Timestamp, until: Timestamp) -> HoldSpec {
-        let pod = self.facts.seen.pod;
+    fn hold_spec(&self, reason: HoldReason, requested_at: Timestamp, until: Timestamp) -> HoldSpec {
+        let pod = self.facts.state_inputs.pod;
         let named = |kind: &crate::view::GroupKind, name: &str, uid: &str| WorkloadRef {
             group: kind.group.to_string(),
             kind: kind.kind.to_string(),
             name: name.to_owned(),
             uid: uid.to_owned(),
         };
-        let workload = match (self.facts.seen.owner, &self.facts.rule.spec.owner) {
+        let workload = match (self.facts.state_inputs.owner, &self.facts.rule.spec.owner) {
             (OwnerLookup::Owner(owner), Some(rule)) => named(&rule.kind, &owner.name, &owner.uid),
             _ => pod
                 .controller
@@ -297,36 +300,44 @@ impl Context<'_> {
 
     fn held(&self, waits: HoldReason, until: Timestamp) -> Held {
         let (rule, verdict, now) = (self.facts.rule, self.verdict, self.now.wall);
-        let (reason, awaited) = match (waits, self.facts.read) {
+        let (reason, awaited) = match (waits, self.facts.source) {
             (HoldReason::Retire, _) => {
-                let owner = match self.facts.seen.owner {
+                let owner = match self.facts.state_inputs.owner {
                     OwnerLookup::Owner(owner) => format!("the pod's owner {}", owner.name),
-                    OwnerLookup::Missing | OwnerLookup::NotAsked => "the pod's owner".to_owned(),
+                    OwnerLookup::Missing | OwnerLookup::NotConfigured => "the pod's owner".to_owned(),
                 };
                 ("OwnerRetiring", format!("waiting for the deletion of {owner} to remove the pod without losing a job"))
             }
-            (_, Read::Failed(why)) => {
+            (_, ReadSource::Failed(why)) => {
                 ("PodStateUnknown", format!("failed to read the pod's state ({why}), so the pod is treated as busy"))
             }
-            _ if verdict.because.is_unknown() => ("PodStateUnknown", awaited(rule, verdict)),
-            _ if verdict.state == State::Starting => ("PodStarting", awaited(rule, verdict)),
-            _ => ("PodBusy", awaited(rule, verdict)),
+            _ if verdict.reason.is_unknown() => ("PodStateUnknown", describe_state(rule, verdict)),
+            _ if verdict.state == State::Starting => ("PodStarting", describe_state(rule, verdict)),
+            _ => ("PodBusy", describe_state(rule, verdict)),
         };
         let impatient = evictor_timeout_warning(self.request.evictor, until.duration_since(now));
         let impatient = impatient.map(|limit| format!("; note: {limit}")).unwrap_or_default();
-        let name = &self.facts.seen.pod.name;
+        let name = &self.facts.state_inputs.pod.name;
         let message = format!(
             "belay: holding {name}: {awaited}; released by {} at the latest{impatient}",
             format_time(until, now)
         );
-        Held { victim: name.to_string(), reason, awaited, message, deadline: until, retry_after_seconds: None, is_write_rejected: false }
+        Held {
+            victim: name.to_string(),
+            reason,
+            awaited,
+            message,
+            deadline: until,
+            retry_after_seconds: None,
+            is_write_rejected: false,
+        }
     }
 }
 
 /// Describes the pod's state and its cause, for denial and status messages.
-pub(super) fn awaited(rule: &Rule, verdict: &Verdict) -> String {
+pub(super) fn describe_state(rule: &Rule, verdict: &Verdict) -> String {
     let name = &rule.spec.name;
-    match (&verdict.because, verdict.state) {
+    match (&verdict.reason, verdict.state) {
         (StateReason::PodFinished, _) => "the pod has finished".to_owned(),
         (StateReason::OwnerMissing, _) => {
             format!("the pod's owner was not found, so the pod is treated as busy (busy rule {name}, onUnknown)")

@@ -48,7 +48,7 @@ const MAX_ENTRIES: usize = 256;
 const MAX_VALUES: usize = 16_384;
 
 /// Maximum length of an error message, which appears in eviction denials and in the status of holds.
-const MAX_PROBLEM: usize = 200;
+const MAX_ERROR_LENGTH: usize = 200;
 
 /// Stack size of the parser thread. The parser uses up to 100 KiB per nesting level. Only the pages that it touches are
 /// allocated, and they are freed immediately afterwards.
@@ -122,7 +122,7 @@ impl Expression {
             return Err(CompileError::TooLong(text.len()));
         }
         let mut root = parse(text)?;
-        let names = Names::of(&root);
+        let names = Names::from_expression(&root);
         let first = |unknown: &mut dyn Iterator<Item = &String>, called| {
             // Report the error that comes first in the text.
             unknown.map(|name| (position(text, name, called), name.clone())).min()
@@ -143,7 +143,7 @@ impl Expression {
             Expr::Literal(_) | Expr::List(_) | Expr::Map(_) => return Err(CompileError::Constant),
             _ => {}
         }
-        order(&mut root);
+        order_comprehensions(&mut root);
         Ok(Self { text: text.to_owned(), root, reads })
     }
 
@@ -174,19 +174,19 @@ impl Expression {
         if inputs.linked.len() > MAX_ENTRIES || !all.all(|json| fits(json, &mut room)) {
             return Err(EvaluationError::TooLarge);
         }
-        catch_unwind(AssertUnwindSafe(|| self.run(inputs))).unwrap_or(Err(EvaluationError::Broken))
+        catch_unwind(AssertUnwindSafe(|| self.run(inputs))).unwrap_or(Err(EvaluationError::InterpreterPanicked))
     }
 
     fn run(&self, inputs: &Inputs<'_>) -> Result<bool, EvaluationError> {
         let mut context = Context::with_env(Arc::clone(&ENVIRONMENT));
         if self.reads("pod") {
-            context.add_variable_from_value("pod", value(inputs.pod));
+            context.add_variable_from_value("pod", to_cel_value(inputs.pod));
         }
         if let Some(owner) = inputs.owner.filter(|_| self.reads("owner")) {
-            context.add_variable_from_value("owner", value(owner));
+            context.add_variable_from_value("owner", to_cel_value(owner));
         }
         if self.reads("linked") {
-            let linked: Vec<_> = inputs.linked.iter().map(|pod| value(pod)).collect();
+            let linked: Vec<_> = inputs.linked.iter().map(|pod| to_cel_value(pod)).collect();
             context.add_variable_from_value("linked", Value::List(Arc::new(linked)));
         }
         if self.reads("now") {
@@ -218,31 +218,31 @@ fn parse(text: &str) -> Result<IdedExpr, CompileError> {
             }
             Ok(Err(errors)) => {
                 let first = errors.errors.into_iter().min_by_key(|error| error.pos);
-                return Err(first.map_or(CompileError::Unreadable, |error| CompileError::Syntax {
+                return Err(first.map_or(CompileError::ParserFailed, |error| CompileError::Syntax {
                     line: error.pos.0,
                     column: error.pos.1,
-                    problem: brief(&error.msg),
+                    problem: shorten_parse_error(&error.msg),
                 }));
             }
-            Err(_) => return Err(CompileError::Unreadable),
+            Err(_) => return Err(CompileError::ParserFailed),
         };
         if shape::depth(&root) > MAX_DEPTH {
             Err(CompileError::TooDeep)
-        } else if shape::is_too_much(&root) {
+        } else if shape::is_too_expensive(&root) {
             Err(CompileError::TooMuchWork)
         } else {
             Ok(root)
         }
     };
     let thread = std::thread::Builder::new().name("cel".to_owned()).stack_size(PARSER_STACK).spawn(parse);
-    thread.ok().and_then(|thread| thread.join().ok()).unwrap_or(Err(CompileError::Unreadable))
+    thread.ok().and_then(|thread| thread.join().ok()).unwrap_or(Err(CompileError::ParserFailed))
 }
 
 /// The parser's error text for an expression that exceeds its own limit, which is higher than [`MAX_DEPTH`].
 const TOO_DEEP_FOR_PARSER: &str = "Recursion limit";
 
 /// Shortens a parser error by removing its long list of expected tokens.
-fn brief(message: &str) -> String {
+fn shorten_parse_error(message: &str) -> String {
     if message.contains("invalid argument to has()") {
         return format!(
             "{message}: the argument must be a field such as pod.status; to test for a map key, write 'key' in \
@@ -278,21 +278,21 @@ fn describe(error: ExecutionError) -> String {
 
 fn one_line(text: &str) -> String {
     let flat = text.split_whitespace().collect::<Vec<_>>().join(" ");
-    if flat.chars().count() <= MAX_PROBLEM {
+    if flat.chars().count() <= MAX_ERROR_LENGTH {
         return flat;
     }
-    flat.chars().take(MAX_PROBLEM).chain(['…']).collect()
+    flat.chars().take(MAX_ERROR_LENGTH).chain(['…']).collect()
 }
 
 /// Wraps the range of each comprehension in a call to [`ORDERED`].
-fn order(expression: &mut IdedExpr) {
+fn order_comprehensions(expression: &mut IdedExpr) {
     if let Expr::Comprehension(one) = &mut expression.expr {
         let range = std::mem::take(&mut one.iter_range);
         let call = CallExpr { func_name: ORDERED.to_owned(), target: None, args: vec![range] };
         one.iter_range = IdedExpr { id: 0, expr: Expr::Call(call) };
     }
     for part in shape::parts_mut(expression) {
-        order(part);
+        order_comprehensions(part);
     }
 }
 
@@ -318,7 +318,7 @@ fn fits(json: &Json, room: &mut usize) -> bool {
     }
 }
 
-fn value(json: &Json) -> Value {
+fn to_cel_value(json: &Json) -> Value {
     match json {
         Json::Null => Value::Null,
         Json::Bool(one) => Value::Bool(*one),
@@ -328,9 +328,9 @@ fn value(json: &Json) -> Value {
             (None, None) => Value::Float(number.as_f64().unwrap_or(f64::NAN)),
         },
         Json::String(text) => Value::String(Arc::new(text.clone())),
-        Json::Array(items) => Value::List(Arc::new(items.iter().map(value).collect())),
+        Json::Array(items) => Value::List(Arc::new(items.iter().map(to_cel_value).collect())),
         Json::Object(entries) => {
-            let entries = entries.iter().map(|(key, one)| (cel::objects::Key::from(key.as_str()), value(one)));
+            let entries = entries.iter().map(|(key, one)| (cel::objects::Key::from(key.as_str()), to_cel_value(one)));
             Value::Map(cel::objects::Map { map: Arc::new(entries.collect()) })
         }
     }

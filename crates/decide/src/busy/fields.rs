@@ -16,12 +16,12 @@ pub enum Fields {
     /// The entire value.
     All,
     /// Part of the value.
-    Some(Kept),
+    Some(Selection),
 }
 
 /// The selected children of a value. If empty, only the value's presence is retained.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Kept {
+pub struct Selection {
     /// The selected fields of an object.
     fields: BTreeMap<String, Fields>,
     /// The selection for each element of a list. A map is retained entirely, because its keys matter.
@@ -30,21 +30,21 @@ pub struct Kept {
 
 /// One segment of a field path.
 #[derive(Clone, Copy)]
-enum Step<'a> {
+enum PathSegment<'a> {
     Field(&'a str),
     Element,
 }
 
 impl Default for Fields {
     fn default() -> Self {
-        Self::Some(Kept::default())
+        Self::Some(Selection::default())
     }
 }
 
 impl Fields {
     /// Selects the entire value at `path`.
     pub fn keep(&mut self, path: &[&str]) {
-        let path: Vec<_> = path.iter().map(|field| Step::Field(field)).collect();
+        let path: Vec<_> = path.iter().map(|field| PathSegment::Field(field)).collect();
         self.add(&path, Self::All);
     }
 
@@ -58,7 +58,7 @@ impl Fields {
     }
 
     /// Converts the selection for a list into the selection for one element.
-    pub(super) fn of_element(self) -> Self {
+    pub(super) fn into_element(self) -> Self {
         match self {
             Self::All => Self::All,
             Self::Some(kept) => kept.each.map(|each| *each).unwrap_or_default(),
@@ -79,27 +79,28 @@ impl Fields {
         }
     }
 
-    fn add(&mut self, path: &[Step<'_>], below: Self) {
+    fn add(&mut self, path: &[PathSegment<'_>], below: Self) {
         let Self::Some(kept) = self else { return };
         match path.split_first() {
-            Some((Step::Field(first), rest)) => {
+            Some((PathSegment::Field(first), rest)) => {
                 kept.fields.entry((*first).to_owned()).or_default().add(rest, below);
             }
-            Some((Step::Element, rest)) => kept.each.get_or_insert_default().add(rest, below),
+            Some((PathSegment::Element, rest)) => kept.each.get_or_insert_default().add(rest, below),
             None if below == Self::All => *self = Self::All,
             None => {}
         }
     }
 
     /// Returns a copy of `json` with only the selected fields.
-    pub fn of(&self, json: &Json) -> Json {
+    pub fn project(&self, json: &Json) -> Json {
         match (self, json) {
-            (Self::Some(Kept { fields, each: None }), Json::Object(object)) => {
-                let kept = fields.iter().filter_map(|(key, below)| Some((key.clone(), below.of(object.get(key)?))));
+            (Self::Some(Selection { fields, each: None }), Json::Object(object)) => {
+                let kept =
+                    fields.iter().filter_map(|(key, below)| Some((key.clone(), below.project(object.get(key)?))));
                 Json::Object(kept.collect::<Map<_, _>>())
             }
             (Self::Some(kept), Json::Array(items)) => {
-                let each = kept.each.as_deref().map(|each| items.iter().map(|item| each.of(item)).collect());
+                let each = kept.each.as_deref().map(|each| items.iter().map(|item| each.project(item)).collect());
                 Json::Array(each.unwrap_or_default())
             }
             _ => json.clone(),
@@ -110,27 +111,27 @@ impl Fields {
 /// Adds the fields of `variable` that `expression` reads to `fields`.
 pub(super) fn collect(expression: &IdedExpr, variable: &str, fields: &mut Fields) {
     let mut scope = vec![(variable, Some(Vec::new()))];
-    value_of(expression, &mut scope, fields);
+    select_value(expression, &mut scope, fields);
 }
 
 /// The names in scope, each with its path below the variable. A comprehension variable has no path if it iterates over
 /// something else.
-type Scope<'e> = Vec<(&'e str, Option<Vec<Step<'e>>>)>;
+type Scope<'e> = Vec<(&'e str, Option<Vec<PathSegment<'e>>>)>;
 
 /// Selects the entire value of `expression`.
-fn value_of<'e>(expression: &'e IdedExpr, scope: &mut Scope<'e>, fields: &mut Fields) {
+fn select_value<'e>(expression: &'e IdedExpr, scope: &mut Scope<'e>, fields: &mut Fields) {
     if let Some(path) = path_of(expression, scope, fields) {
         fields.add(&path, Fields::All);
     }
 }
 
 /// Returns the path that `expression` refers to, if any. Adds any other fields that it reads to `fields`.
-fn path_of<'e>(expression: &'e IdedExpr, scope: &mut Scope<'e>, fields: &mut Fields) -> Option<Vec<Step<'e>>> {
+fn path_of<'e>(expression: &'e IdedExpr, scope: &mut Scope<'e>, fields: &mut Fields) -> Option<Vec<PathSegment<'e>>> {
     match &expression.expr {
         Expr::Ident(name) => scope.iter().rev().find(|(known, _)| known == name)?.1.clone(),
         Expr::Select(select) => {
             let mut path = path_of(&select.operand, scope, fields)?;
-            path.push(Step::Field(&select.field));
+            path.push(PathSegment::Field(&select.field));
             if select.test {
                 fields.add(&path, Fields::default());
                 return None;
@@ -139,48 +140,52 @@ fn path_of<'e>(expression: &'e IdedExpr, scope: &mut Scope<'e>, fields: &mut Fie
         }
         Expr::Call(call) if call.func_name == ORDERED => path_of(call.args.first()?, scope, fields),
         Expr::Call(call) if call.func_name == operators::INDEX => {
-            let [operand, index] = call.args.as_slice() else { return parts_of(expression, scope, fields) };
+            let [operand, index] = call.args.as_slice() else { return select_parts(expression, scope, fields) };
             let step = match &index.expr {
-                Expr::Literal(LiteralValue::String(key)) => Step::Field(key.inner()),
-                Expr::Literal(LiteralValue::Int(_)) => Step::Element,
-                _ => return parts_of(expression, scope, fields),
+                Expr::Literal(LiteralValue::String(key)) => PathSegment::Field(key.inner()),
+                Expr::Literal(LiteralValue::Int(_)) => PathSegment::Element,
+                _ => return select_parts(expression, scope, fields),
             };
             let mut path = path_of(operand, scope, fields)?;
             path.push(step);
             Some(path)
         }
         Expr::Call(call) if call.func_name == "size" => {
-            let [counted] = parts(expression)[..] else { return parts_of(expression, scope, fields) };
-            elements_of(counted, scope, fields);
+            let [counted] = parts(expression)[..] else { return select_parts(expression, scope, fields) };
+            select_elements(counted, scope, fields);
             None
         }
         Expr::Comprehension(one) => {
-            let element = elements_of(&one.iter_range, scope, fields);
-            value_of(&one.accu_init, scope, fields);
+            let element = select_elements(&one.iter_range, scope, fields);
+            select_value(&one.accu_init, scope, fields);
             let before = scope.len();
             let names = [Some(&one.iter_var), one.iter_var2.as_ref()];
             scope.extend(names.into_iter().flatten().map(|name| (name.as_str(), element.clone())));
             for part in [&one.loop_cond, &one.loop_step, &one.result] {
-                value_of(part, scope, fields);
+                select_value(part, scope, fields);
             }
             scope.truncate(before);
             None
         }
-        _ => parts_of(expression, scope, fields),
+        _ => select_parts(expression, scope, fields),
     }
 }
 
 /// Selects the elements of `list`, which matter even if none of their fields is read, and returns their path.
-fn elements_of<'e>(list: &'e IdedExpr, scope: &mut Scope<'e>, fields: &mut Fields) -> Option<Vec<Step<'e>>> {
+fn select_elements<'e>(list: &'e IdedExpr, scope: &mut Scope<'e>, fields: &mut Fields) -> Option<Vec<PathSegment<'e>>> {
     let mut path = path_of(list, scope, fields)?;
-    path.push(Step::Element);
+    path.push(PathSegment::Element);
     fields.add(&path, Fields::default());
     Some(path)
 }
 
-fn parts_of<'e>(expression: &'e IdedExpr, scope: &mut Scope<'e>, fields: &mut Fields) -> Option<Vec<Step<'e>>> {
+fn select_parts<'e>(
+    expression: &'e IdedExpr,
+    scope: &mut Scope<'e>,
+    fields: &mut Fields,
+) -> Option<Vec<PathSegment<'e>>> {
     for part in parts(expression) {
-        value_of(part, scope, fields);
+        select_value(part, scope, fields);
     }
     None
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use jiff::{SignedDuration, Timestamp};
 
 use super::rule::{AutoscalerHint, HintSwitches};
-use crate::cost::VICTIM;
+use crate::cost::HELD_POD_COST;
 use crate::ownership::{Holder, Key, Record, holder};
 use crate::view::cost::parse_cost;
 
@@ -78,7 +78,7 @@ pub fn record_says_busy(record: &Record) -> bool {
 }
 
 /// Returns the hints that `switches` enables but that another client owns on this pod.
-pub fn foreign(switches: &HintSwitches, record: &Record, marks: &BTreeMap<Key, String>) -> Vec<Key> {
+pub fn foreign_keys(switches: &HintSwitches, record: &Record, marks: &BTreeMap<Key, String>) -> Vec<Key> {
     let (asked_for, _) = desired(switches, HintState::Busy(Timestamp::UNIX_EPOCH), Timestamp::UNIX_EPOCH);
     let asked_for = asked_for.into_iter().filter_map(|(key, value)| value.map(|_| key));
     asked_for.filter(|key| holder(record, key, marks.get(key).map(String::as_str)) == Holder::Other).collect()
@@ -86,7 +86,7 @@ pub fn foreign(switches: &HintSwitches, record: &Record, marks: &BTreeMap<Key, S
 
 /// Returns whether `key` is the deletion cost that a handover set on the held pod. Busy rules never modify it.
 pub fn is_victim_cost(key: &Key, record: &Record) -> bool {
-    key.name() == DELETION_COST && record.written(key).and_then(parse_cost) == Some(VICTIM)
+    key.name() == DELETION_COST && record.written(key).and_then(parse_cost) == Some(HELD_POD_COST)
 }
 
 /// The state that a pod's hints report to other systems.
@@ -154,7 +154,7 @@ fn safe_to_evict(
         (_, HintState::Free | HintState::Overdue(_)) => (Some("true"), None),
         (AutoscalerHint::SafeToEvict, HintState::Busy(_)) => (Some("false"), None),
         (AutoscalerHint::OnCompletion, HintState::Busy(since)) => {
-            let at = super::state::later(since, ON_COMPLETION_AFTER);
+            let at = super::state::saturating_add(since, ON_COMPLETION_AFTER);
             if now < at { (Some("false"), Some(at)) } else { (Some("on-completion"), None) }
         }
     }

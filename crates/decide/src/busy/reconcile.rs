@@ -16,7 +16,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::hints::{self, BUSY_SINCE, DELETION_COST, HintState};
 use super::rule::{OnBusy, Rule, State};
-use super::state::{BusyPod, StateInputs, Verdict, evaluate_state, later};
+use super::state::{BusyPod, StateInputs, Verdict, evaluate_state, saturating_add};
 use crate::action::{Action, Event, Reference};
 use crate::ownership::{self, Holder, Key, MANAGED_ANNOTATION, Record, Removals};
 use crate::view::ObjectRef;
@@ -27,7 +27,7 @@ mod holds;
 /// Idle time after which a drain is treated as abandoned. Any eviction client would have retried by then and found the
 /// pod idle: kubectl after 5 seconds, Cluster Autoscaler after 10, the slowest known clients after 30. The pod's next
 /// job gets a new hold with a new deadline.
-pub(super) const FORGOTTEN_AFTER: SignedDuration = SignedDuration::from_secs(60);
+pub(super) const DRAIN_ABANDONED_AFTER: SignedDuration = SignedDuration::from_secs(60);
 
 /// The input of [`reconcile`].
 #[derive(Clone, Debug)]
@@ -35,7 +35,7 @@ pub struct Input<'a> {
     /// The pod's rule and state inputs, or `None` if the pod no longer exists or no rule selects it.
     pub governed: Option<(&'a Rule, StateInputs<'a>)>,
     /// The UID of the existing pod with this name, whether or not a rule selects it.
-    pub living: Option<&'a str>,
+    pub existing_uid: Option<&'a str>,
     /// Number of other unfinished pods with the same controller.
     pub siblings: usize,
     /// The `Busy` and `Retire` holds of this pod and of deleted pods with the same name.
@@ -75,7 +75,7 @@ pub struct Memory {
 impl Memory {
     /// Returns the memory to store if the pod's patch was not applied. `before` is the previous memory. The keys that
     /// the patch would have restored are still missing, and must not be counted as removed again.
-    pub fn unwritten(self, before: Option<&Self>) -> Option<Self> {
+    pub fn after_failed_patch(self, before: Option<&Self>) -> Option<Self> {
         let before = before.filter(|before| before.uid == self.uid);
         let removals = before.map(|before| before.removals.clone()).unwrap_or_default();
         let memory = Self { removals, ..self };
@@ -121,18 +121,18 @@ pub fn reconcile(input: &Input<'_>, memory: Option<&Memory>) -> Plan {
         plan.wake(verdict.changes_at);
         plan.state = Some(verdict.state);
         // During a drain, consecutive jobs are treated as one. Otherwise a full queue would block the drain forever.
-        let is_drained = is_drained(input, rule, seen.pod);
+        let is_drained = is_being_drained(input, rule, seen.pod);
         if verdict.state == State::Busy && memory.idle_since.is_some() && !is_drained {
             memory.busy_since = Some(whole_seconds(now));
         }
         memory.idle_since = (verdict.state != State::Busy).then(|| memory.idle_since.unwrap_or(now));
-        if is_told(seen.pod) {
+        if needs_hints(seen.pod) {
             let hint_state = hint_state(rule, seen, &verdict, &mut memory, &mut plan, now);
-            write(rule, seen, (hint_state, is_drained), &mut memory, &mut plan, now);
+            plan_hint_patch(rule, seen, (hint_state, is_drained), &mut memory, &mut plan, now);
         }
         holds::reconcile(input, Some((rule, seen, &verdict, &memory)), &mut plan);
         // A pod that was never busy needs no debounce.
-        let was_busy = noted(seen, now).or(memory.busy_since).is_some() || !input.holds.is_empty();
+        let was_busy = valid_busy_since(seen, now).or(memory.busy_since).is_some() || !input.holds.is_empty();
         memory.idle_since = memory.idle_since.filter(|_| was_busy);
         plan.memory = memory.is_worth_keeping().then_some(memory);
     } else {
@@ -143,7 +143,7 @@ pub fn reconcile(input: &Input<'_>, memory: Option<&Memory>) -> Plan {
 
 /// Returns whether a drain is waiting for the pod. If the rule does not hold busy pods, a PodDisruptionBudget on the
 /// busy label may block the drain, and a cordon is the only sign of it.
-fn is_drained(input: &Input<'_>, rule: &Rule, pod: &BusyPod) -> bool {
+fn is_being_drained(input: &Input<'_>, rule: &Rule, pod: &BusyPod) -> bool {
     matches!(input.node, NodeDrain::Removing | NodeDrain::Unknown)
         || (input.node == NodeDrain::Cordoned && rule.spec.on_busy == OnBusy::Allow)
         || input.holds.iter().any(|hold| *hold.spec.victim_uid == *pod.uid)
@@ -151,18 +151,18 @@ fn is_drained(input: &Input<'_>, rule: &Rule, pod: &BusyPod) -> bool {
 
 /// Returns whether the pod's hints must be updated. A terminating pod is skipped, because no client reads its hints. A
 /// finished pod still appears in lists, so it is patched once more if it is marked as busy.
-fn is_told(pod: &BusyPod) -> bool {
+fn needs_hints(pod: &BusyPod) -> bool {
     !pod.terminating
         && !pod.mirror
         && (!pod.is_finished() || hints::record_says_busy(&Record::parse(pod.managed.as_deref())))
 }
 
 /// How far the clock that wrote busy-since can be behind the clock that set the pod's creation time.
-const CLOCKS_DIFFER_BY: SignedDuration = SignedDuration::from_secs(60);
+const MAX_CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(60);
 
 /// Returns the busy-since time that Belay wrote. It is read from the ownership record, so it survives the removal of
 /// the annotation. A time before the pod's creation is ignored, because it was restored or copied from another pod.
-pub(super) fn since(seen: &StateInputs<'_>) -> Option<Timestamp> {
+pub(super) fn recorded_busy_since(seen: &StateInputs<'_>) -> Option<Timestamp> {
     let key = Key::annotation(BUSY_SINCE);
     let present = seen.pod.marks.get(&key).map(String::as_str);
     let record = Record::parse(seen.pod.managed.as_deref());
@@ -170,18 +170,18 @@ pub(super) fn since(seen: &StateInputs<'_>) -> Option<Timestamp> {
         return None;
     }
     let since: Timestamp = record.written(&key)?.parse().ok()?;
-    (later(since, CLOCKS_DIFFER_BY) >= seen.pod.created).then_some(since)
+    (saturating_add(since, MAX_CLOCK_SKEW) >= seen.pod.created).then_some(since)
 }
 
 /// Returns [`recorded_busy_since`] unless it is in the future, in which case another client wrote both the annotation
 /// and the record. The webhook must not use this check: if its clock were set back, it would hold the pod again.
-fn noted(seen: &StateInputs<'_>, now: Timestamp) -> Option<Timestamp> {
-    since(seen).filter(|since| *since <= later(now, CLOCKS_DIFFER_BY))
+fn valid_busy_since(seen: &StateInputs<'_>, now: Timestamp) -> Option<Timestamp> {
+    recorded_busy_since(seen).filter(|since| *since <= saturating_add(now, MAX_CLOCK_SKEW))
 }
 
 /// Maximum number of busy-since updates for consecutive jobs within one `maxBusy`. Without it, 500 workers with
 /// 20-second jobs would use the entire write rate. A deadline is early by at most this fraction of `maxBusy`.
-const NOTES_IN_MAX_BUSY: i32 = 100;
+const UPDATES_PER_MAX_BUSY: i32 = 100;
 
 /// Returns the state that the pod's hints must report.
 fn hint_state(
@@ -192,7 +192,7 @@ fn hint_state(
     plan: &mut Plan,
     now: Timestamp,
 ) -> HintState {
-    let noted = noted(seen, now);
+    let noted = valid_busy_since(seen, now);
     let known = noted.max(memory.busy_since);
     let hint_state = match (verdict.state, known) {
         (State::Busy, None) => HintState::Busy(whole_seconds(now)),
@@ -201,11 +201,11 @@ fn hint_state(
         // Debounce, because the pod may be between two jobs or its status may be flapping.
         (State::Idle | State::Starting, Some(since)) => {
             let idle_since = memory.idle_since.unwrap_or(now);
-            let until = later(idle_since, rule.spec.idle_debounce);
+            let until = saturating_add(idle_since, rule.spec.idle_debounce);
             if now < until {
                 plan.wake(Some(until));
                 // The idle time does not count toward `maxBusy`.
-                if idle_since < later(since, rule.spec.max_busy) {
+                if idle_since < saturating_add(since, rule.spec.max_busy) {
                     HintState::Busy(since)
                 } else {
                     HintState::Overdue(since)
@@ -223,7 +223,7 @@ fn hint_state(
     let Some(noted) = noted.filter(|_| memory.busy_since.is_some() && !rule.spec.hints.deletion_cost) else {
         return hint_state;
     };
-    let due = later(noted, rule.spec.max_busy / NOTES_IN_MAX_BUSY);
+    let due = saturating_add(noted, rule.spec.max_busy / UPDATES_PER_MAX_BUSY);
     if now >= due {
         return hint_state;
     }
@@ -232,7 +232,7 @@ fn hint_state(
 }
 
 /// Plans the patch that updates the pod's hints to `hint_state`.
-fn write(
+fn plan_hint_patch(
     rule: &Rule,
     seen: &StateInputs<'_>,
     (hint_state, is_drained): (HintState, bool),
@@ -250,13 +250,13 @@ fn write(
     }
     hints::keep_on_completion(rule.spec.hints, hint_state, &record, &mut desired);
     if !pod.is_finished() {
-        plan.foreign = hints::foreign(&rule.spec.hints, &record, &pod.marks);
+        plan.foreign = hints::foreign_keys(&rule.spec.hints, &record, &pod.marks);
     }
     desired.retain(|key, _| !hints::is_victim_cost(key, &record));
     memory.removals.observe(&pod.resource_version);
     let outcome = ownership::reconcile(&record, &pod.marks, &desired, &mut memory.removals, now);
     plan.yielded += outcome.yielded.len();
-    let changes = outcome.write_of_pod(&record);
+    let changes = outcome.to_patch(&record);
     if changes.is_empty() {
         return;
     }
@@ -275,7 +275,7 @@ fn write(
              intended, check for a controller or GitOps tool that modifies it.",
             key.name()
         );
-        let about = Reference::pod_mark(&pod.name, &pod.uid, key);
+        let about = Reference::pod_metadata_key(&pod.name, &pod.uid, key);
         sequence.push(event(seen, true, "HintConflict", "Yield", note, Some(about)));
     }
     if overdue {
@@ -291,7 +291,7 @@ fn write(
 }
 
 fn busy_or_overdue(rule: &Rule, since: Timestamp, plan: &mut Plan, now: Timestamp) -> HintState {
-    let until = later(since, rule.spec.max_busy);
+    let until = saturating_add(since, rule.spec.max_busy);
     if now >= until {
         return HintState::Overdue(since);
     }
@@ -324,7 +324,7 @@ fn event(
 }
 
 /// Returns the patch that removes all busy hints from a pod that no rule selects any more.
-pub fn forget(
+pub fn remove_hints(
     pod: &ObjectRef,
     managed: Option<&str>,
     marks: &BTreeMap<Key, String>,
@@ -335,6 +335,6 @@ pub fn forget(
     let desired: BTreeMap<_, _> = keys.map(|key| (key, None)).collect();
     let mut outcome = ownership::reconcile(&record, marks, &desired, &mut Removals::default(), Timestamp::UNIX_EPOCH);
     outcome.record.drop_given_up(&desired);
-    let changes = outcome.write_of_pod(&record);
+    let changes = outcome.to_patch(&record);
     (!changes.is_empty()).then(|| Action::PatchPod { pod: pod.clone(), changes })
 }

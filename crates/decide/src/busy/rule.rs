@@ -13,7 +13,7 @@ use crate::view::GroupKind;
 
 /// Maximum `maxBusy`. GitHub terminates a self-hosted runner's job after five days, which is the longest limit of any
 /// known system.
-pub const LONGEST_BUSY: SignedDuration = SignedDuration::from_hours(120);
+pub const MAX_BUSY_LIMIT: SignedDuration = SignedDuration::from_hours(120);
 
 /// Maximum number of states in a rule.
 const MAX_STATES: usize = 16;
@@ -174,10 +174,7 @@ pub enum RuleError {
     Duplicate(String),
     /// The rule has no states or too many.
     #[error("rule {rule}: states must have 1 to {MAX_STATES} entries, but has {count}")]
-    States {
-        rule: String,
-        count: usize,
-    },
+    States { rule: String, count: usize },
     /// An expression does not compile.
     #[error("rule {rule}: states[{index}] ({state}): {error}")]
     Expression {
@@ -216,13 +213,13 @@ impl Rule {
     pub fn compile(spec: RuleSpec) -> Result<Self, RuleError> {
         let rule = || spec.name.clone();
         let fail = |key, problem: &str| RuleError::Value { rule: rule(), key, problem: problem.to_owned() };
-        if !is_label(&spec.name) {
+        if !is_valid_name(&spec.name) {
             return Err(RuleError::Name(rule()));
         }
         if spec.states.is_empty() || spec.states.len() > MAX_STATES {
             return Err(RuleError::States { rule: rule(), count: spec.states.len() });
         }
-        if spec.max_busy.is_zero() || spec.max_busy.is_negative() || spec.max_busy > LONGEST_BUSY {
+        if spec.max_busy.is_zero() || spec.max_busy.is_negative() || spec.max_busy > MAX_BUSY_LIMIT {
             return Err(fail("maxBusy", "must be greater than 0s and at most 120h"));
         }
         if spec.on_idle == OnIdle::DeleteOwner {
@@ -276,7 +273,7 @@ impl Rule {
             }
             fields
         };
-        let (pod_fields, linked_fields) = (fields("pod"), fields("linked").of_element());
+        let (pod_fields, linked_fields) = (fields("pod"), fields("linked").into_element());
         let mut owner_fields = fields("owner");
         for field in spec.owner.iter().flat_map(|owner| &owner.job_fields) {
             owner_fields.keep(&field.split('.').collect::<Vec<_>>());
@@ -312,6 +309,6 @@ impl Rule {
     }
 }
 
-fn is_label(name: &str) -> bool {
+fn is_valid_name(name: &str) -> bool {
     is_dns_label(name) && name.len() <= MAX_NAME
 }

@@ -79,7 +79,7 @@ pub struct Owner {
 #[derive(Clone, Copy, Debug)]
 pub enum OwnerLookup<'a> {
     /// The rule specifies no owner.
-    NotAsked,
+    NotConfigured,
     /// The owner does not exist, or its UID differs from the pod's owner reference.
     Missing,
     Owner(&'a Owner),
@@ -98,7 +98,7 @@ pub struct StateInputs<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict {
     pub state: State,
-    pub because: StateReason,
+    pub reason: StateReason,
     /// When the state can change without any object changing.
     pub changes_at: Option<Timestamp>,
 }
@@ -130,42 +130,42 @@ impl StateReason {
 
 /// How long to wait for a new pod's owner. Pods and owners arrive through separate watches, which are rarely even
 /// seconds apart. After this time the owner is treated as missing.
-const OWNER_LATENESS: SignedDuration = SignedDuration::from_secs(30);
+const OWNER_WATCH_GRACE: SignedDuration = SignedDuration::from_secs(30);
 
 /// How often the state is evaluated if an expression reads `now`.
-const READ_AGAIN: SignedDuration = SignedDuration::from_secs(30);
+const REEVALUATE_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
 
 /// Evaluates a pod's state. The first true expression wins, and the pod is idle if none is true.
 pub fn evaluate_state(rule: &Rule, seen: &StateInputs<'_>, now: Timestamp) -> Verdict {
     let pod = seen.pod;
     if pod.is_finished() {
-        return Verdict { state: State::Done, because: StateReason::PodFinished, changes_at: None };
+        return Verdict { state: State::Done, reason: StateReason::PodFinished, changes_at: None };
     }
     let owner = match seen.owner {
-        OwnerLookup::NotAsked => None,
-        OwnerLookup::Owner(owner) => Some(current(rule, owner, pod.created)),
+        OwnerLookup::NotConfigured => None,
+        OwnerLookup::Owner(owner) => Some(without_stale_job_fields(rule, owner, pod.created)),
         OwnerLookup::Missing => {
-            let seen_by = later(pod.created, OWNER_LATENESS);
+            let seen_by = saturating_add(pod.created, OWNER_WATCH_GRACE);
             return if now < seen_by {
-                Verdict { state: State::Starting, because: StateReason::OwnerNotSeenYet, changes_at: Some(seen_by) }
+                Verdict { state: State::Starting, reason: StateReason::OwnerNotSeenYet, changes_at: Some(seen_by) }
             } else {
                 unknown(rule, StateReason::OwnerMissing)
             };
         }
     };
-    let changes_at = rule.reads_time().then(|| later(now, READ_AGAIN));
+    let changes_at = rule.reads_time().then(|| saturating_add(now, REEVALUATE_INTERVAL));
     let inputs = Inputs { pod: &pod.object, owner: owner.as_ref(), linked: &seen.linked, now };
     for (index, (state, expression)) in rule.states.iter().enumerate() {
         match expression.evaluate(&inputs) {
             Ok(false) => {}
             Ok(true) if *state == State::Idle => {
-                return idle(rule, pod, StateReason::Expression(index), changes_at, now);
+                return idle_or_starting(rule, pod, StateReason::Expression(index), changes_at, now);
             }
-            Ok(true) => return Verdict { state: *state, because: StateReason::Expression(index), changes_at },
+            Ok(true) => return Verdict { state: *state, reason: StateReason::Expression(index), changes_at },
             Err(error) => return Verdict { changes_at, ..unknown(rule, StateReason::Failed(index, error)) },
         }
     }
-    idle(rule, pod, StateReason::NoneTrue, changes_at, now)
+    idle_or_starting(rule, pod, StateReason::NoneTrue, changes_at, now)
 }
 
 fn unknown(rule: &Rule, because: StateReason) -> Verdict {
@@ -173,39 +173,45 @@ fn unknown(rule: &Rule, because: StateReason) -> Verdict {
         OnUnknown::Busy => State::Busy,
         OnUnknown::Idle => State::Idle,
     };
-    Verdict { state, because, changes_at: None }
+    Verdict { state, reason: because, changes_at: None }
 }
 
 /// Returns `Idle`, or `Starting` within the startup grace: a runner created for a job looks idle until the job appears.
 ///
 /// If the pod is not ready, the grace starts at its creation. Otherwise a pod that never becomes ready would be held as
 /// starting forever.
-fn idle(rule: &Rule, pod: &BusyPod, because: StateReason, changes_at: Option<Timestamp>, now: Timestamp) -> Verdict {
-    let until = later(pod.ready_since.unwrap_or(pod.created), rule.spec.startup_grace);
+fn idle_or_starting(
+    rule: &Rule,
+    pod: &BusyPod,
+    because: StateReason,
+    changes_at: Option<Timestamp>,
+    now: Timestamp,
+) -> Verdict {
+    let until = saturating_add(pod.ready_since.unwrap_or(pod.created), rule.spec.startup_grace);
     if now < until {
         let changes_at = Some(changes_at.map_or(until, |at| at.min(until)));
-        return Verdict { state: State::Starting, because: StateReason::StartupGrace, changes_at };
+        return Verdict { state: State::Starting, reason: StateReason::StartupGrace, changes_at };
     }
-    Verdict { state: State::Idle, because, changes_at }
+    Verdict { state: State::Idle, reason: because, changes_at }
 }
 
 /// Returns the owner's fields without the job fields that describe a previous pod.
 ///
 /// The API server records both a field manager's last write and a pod's creation in whole seconds. If they fall in the
 /// same second, the job is treated as this pod's.
-fn current(rule: &Rule, owner: &Owner, pod_created: Timestamp) -> Json {
+fn without_stale_job_fields(rule: &Rule, owner: &Owner, pod_created: Timestamp) -> Json {
     let mut object = owner.object.clone();
     let fields = rule.spec.owner.iter().flat_map(|owner| &owner.job_fields);
     for field in fields {
         let written = owner.written.get(field.as_str());
         if written.is_some_and(|written| written.as_second() < pod_created.as_second()) {
-            remove(&mut object, field);
+            remove_field(&mut object, field);
         }
     }
     object
 }
 
-fn remove(object: &mut Json, path: &str) {
+fn remove_field(object: &mut Json, path: &str) {
     let (parents, last) = path.rsplit_once('.').map_or(("", path), |(parents, last)| (parents, last));
     let mut place = Some(object);
     for key in parents.split('.').filter(|key| !key.is_empty()) {
@@ -216,6 +222,6 @@ fn remove(object: &mut Json, path: &str) {
     }
 }
 
-pub(super) fn later(at: Timestamp, by: SignedDuration) -> Timestamp {
+pub(super) fn saturating_add(at: Timestamp, by: SignedDuration) -> Timestamp {
     at.saturating_add(by).unwrap_or(Timestamp::MAX)
 }

@@ -88,7 +88,7 @@ pub(crate) struct Scene {
 
 impl Scene {
     /// Creates a scene whose owner has this phase and whose pod has no hints yet.
-    pub(crate) fn of(phase: &str) -> Self {
+    pub(crate) fn new(phase: &str) -> Self {
         let owner = Owner {
             namespace: "ci".into(),
             name: "w".into(),
@@ -112,15 +112,15 @@ impl Scene {
 
     /// Creates a scene whose owner has this phase and whose pod still has the hints of an idle pod.
     pub(crate) fn settled(phase: &str) -> Self {
-        let mut scene = Self::of("Idle");
+        let mut scene = Self::new("Idle");
         scene.settle();
-        scene.say(phase);
+        scene.set_owner_phase(phase);
         scene
     }
 
     /// Creates a scene whose pod was marked as busy `seconds` ago.
     pub(crate) fn busy_for(seconds: i64) -> Self {
-        let mut scene = Self::of("Busy");
+        let mut scene = Self::new("Busy");
         scene.now = after(-seconds);
         scene.pod.created = after(-seconds - 3600);
         scene.pod.ready_since = Some(scene.pod.created);
@@ -130,7 +130,7 @@ impl Scene {
     }
 
     /// Sets the owner's `status.phase`.
-    pub(crate) fn say(&mut self, phase: &str) {
+    pub(crate) fn set_owner_phase(&mut self, phase: &str) {
         self.owner.as_mut().expect("the scene has an owner").object = json!({"status": {"phase": phase}});
     }
 
@@ -148,9 +148,9 @@ impl Scene {
         Rule::compile(self.rule.clone()).expect("the scene's rule compiles")
     }
 
-    pub(crate) fn seen(&self) -> StateInputs<'_> {
+    pub(crate) fn state_inputs(&self) -> StateInputs<'_> {
         let owner = match (&self.rule.owner, &self.owner) {
-            (None, _) => OwnerLookup::NotAsked,
+            (None, _) => OwnerLookup::NotConfigured,
             (_, None) => OwnerLookup::Missing,
             (_, Some(owner)) => OwnerLookup::Owner(owner),
         };
@@ -158,15 +158,15 @@ impl Scene {
     }
 
     pub(crate) fn evaluate_state(&self) -> Verdict {
-        evaluate_state(&self.compiled(), &self.seen(), self.now)
+        evaluate_state(&self.compiled(), &self.state_inputs(), self.now)
     }
 
     /// Reconciles without applying the plan.
     pub(crate) fn plan(&self) -> Plan {
         let rule = self.compiled();
         let input = Input {
-            governed: Some((&rule, self.seen())),
-            living: None,
+            governed: Some((&rule, self.state_inputs())),
+            existing_uid: None,
             siblings: 0,
             holds: self.holds.iter().collect(),
             node: self.node,
@@ -177,7 +177,7 @@ impl Scene {
     }
 
     /// Reconciles once and applies the plan to the pod and its holds.
-    pub(crate) fn look(&mut self) -> Plan {
+    pub(crate) fn reconcile_once(&mut self) -> Plan {
         let plan = self.plan();
         self.memory.clone_from(&plan.memory);
         for action in plan.sequences.iter().flatten() {
@@ -206,7 +206,7 @@ impl Scene {
     /// Reconciles until there is nothing to write, without advancing the time.
     pub(crate) fn settle(&mut self) {
         for _ in 0..4 {
-            if self.look().sequences.is_empty() {
+            if self.reconcile_once().sequences.is_empty() {
                 return;
             }
         }
@@ -223,7 +223,7 @@ impl Scene {
     }
 
     /// Sets or removes a key as another client would.
-    pub(crate) fn somebody(&mut self, key: &Key, value: Option<&str>) {
+    pub(crate) fn external_write(&mut self, key: &Key, value: Option<&str>) {
         match value {
             Some(value) => drop(self.pod.marks.insert(key.clone(), value.into())),
             None => drop(self.pod.marks.remove(key)),
@@ -321,7 +321,7 @@ pub(crate) fn moment(wall: i64, uptime: u64) -> Moment {
 }
 
 /// Formats a plan with one line per action, for comparison in table tests.
-pub(crate) fn in_words(plan: &Plan) -> Vec<Vec<String>> {
+pub(crate) fn format_plan(plan: &Plan) -> Vec<Vec<String>> {
     let words = |action: &Action| match action {
         Action::UpdateHold { hold, status } => format!("{}: {} {}", hold.name, status.phase.as_str(), status.reason),
         Action::DeleteHold { hold } => format!("{}: delete", hold.name),

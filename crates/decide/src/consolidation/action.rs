@@ -22,9 +22,7 @@ pub enum Action {
         provider_id: String,
     },
     /// Removes Belay's taint from a node, if present.
-    Untaint {
-        node: String,
-    },
+    Untaint { node: String },
     /// Creates the replacement NodeClaim.
     CreateNodeClaim(Json),
     /// Deletes the NodeClaim of a node that is being removed, regardless of its resource version.
@@ -44,7 +42,7 @@ pub enum Action {
 }
 
 /// The API server's limit on an Event note (`pkg/apis/core/validation/events.go`).
-const NOTE: usize = 1024;
+const MAX_NOTE_BYTES: usize = 1024;
 
 impl Action {
     /// Returns whether this write reverts an earlier one. Such writes are attempted even if another of them is rejected.
@@ -56,7 +54,7 @@ impl Action {
     }
 
     pub(super) fn event(regarding: Reference, warning: bool, reason: &'static str, mut note: String) -> Self {
-        note.truncate(note.floor_char_boundary(NOTE));
+        note.truncate(note.floor_char_boundary(MAX_NOTE_BYTES));
         let namespace = String::new();
         Self::Event(Event { namespace, regarding, related: None, warning, reason, action: "Consolidate", note })
     }

@@ -148,7 +148,7 @@ impl Reason {
 }
 
 /// How many nodes a message lists by name. An Event note is limited to 1 kB.
-const NAMED: usize = 3;
+const MAX_LISTED_NODES: usize = 3;
 
 impl Execution {
     /// Returns the names of the nodes to remove.
@@ -157,9 +157,9 @@ impl Execution {
     }
 
     /// Formats the node names for a message.
-    pub(super) fn named(&self) -> String {
+    pub(super) fn node_list(&self) -> String {
         let nodes = self.nodes();
-        match nodes.split_at_checked(NAMED) {
+        match nodes.split_at_checked(MAX_LISTED_NODES) {
             Some((first, rest)) if !rest.is_empty() => format!("{} and {} more", first.join(", "), rest.len()),
             _ => nodes.join(", "),
         }
@@ -169,7 +169,7 @@ impl Execution {
     pub fn message(&self) -> String {
         const STOP: &str = "To cancel this removal, annotate one of these nodes with karpenter.sh/do-not-disrupt=true. \
                             To stop all removals, set consolidation.mode: Advise";
-        let nodes = self.named();
+        let nodes = self.node_list();
         match (self.step, &self.replacement) {
             (Step::Tainting, _) => format!("Tainting {nodes}. {STOP}"),
             (Step::Launching, Some(Replacement { node_claim, .. })) => {
@@ -189,7 +189,7 @@ impl Execution {
         }
     }
 
-    pub(super) fn at(&self, step: Step, now: Timestamp) -> Self {
+    pub(super) fn with_step(&self, step: Step, now: Timestamp) -> Self {
         Self { step, since: now, ..self.clone() }
     }
 }

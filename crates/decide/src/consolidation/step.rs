@@ -24,26 +24,26 @@ use crate::view::ObjectRef;
 
 /// kube-scheduler can still bind a pod to a node that it chose before it saw the taint. The record stores whole
 /// seconds, so the actual wait is at least two seconds.
-const BINDINGS: SignedDuration = SignedDuration::from_secs(3);
+const BIND_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(3);
 
 /// Limit for a step that only reads and writes. Allows for a leader change and a plan queued ahead on the same thread.
-const STEP: SignedDuration = SignedDuration::from_mins(5);
+const STEP_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
 
 /// Karpenter makes no decisions while a NodeClaim is not launched (`pkg/controllers/state/cluster.go`, `Synced`).
-const LAUNCH: SignedDuration = SignedDuration::from_mins(1);
+const LAUNCH_TIMEOUT: SignedDuration = SignedDuration::from_mins(1);
 
 /// Matches how long Karpenter waits for its own replacements (`pkg/controllers/disruption/queue.go`).
-const START: SignedDuration = SignedDuration::from_mins(10);
+const INITIALIZATION_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 
 /// A blocked drain must not delay other commands forever. The drain continues, and counts against disruption budgets.
-const DRAIN: SignedDuration = SignedDuration::from_mins(30);
+const DRAIN_TIMEOUT: SignedDuration = SignedDuration::from_mins(30);
 
 const MODE_CHANGED: &str = "consolidation.mode is no longer Execute, or belay cleanup was run";
 
 /// The input of [`next`].
 #[derive(Clone, Copy, Debug)]
 pub struct Input<'a> {
-    pub seen: &'a ObservedState,
+    pub observed: &'a ObservedState,
     /// Whether the mode is `Execute`.
     pub executes: bool,
     /// The API server's message, if it permanently rejected the last write.
@@ -92,8 +92,10 @@ pub fn begin(
         replacement.map(|pool| Replacement { node_pool: pool.to_owned(), node_claim: claim_name(pool, now) });
     let execution = Execution { step: Step::Tainting, since: now, sources, node_pools, replacement, withdrawal: None };
     let note = match &execution.replacement {
-        Some(new) => format!("Replacing {} with NodeClaim {} to consolidate nodes", execution.named(), new.node_claim),
-        None => format!("Removing {} to consolidate nodes", execution.named()),
+        Some(new) => {
+            format!("Replacing {} with NodeClaim {} to consolidate nodes", execution.node_list(), new.node_claim)
+        }
+        None => format!("Removing {} to consolidate nodes", execution.node_list()),
     };
     vec![record(plan, execution), Action::event(regarding(plan), false, "ConsolidationStarted", note)]
 }
@@ -108,20 +110,22 @@ fn claim_name(pool: &str, now: Timestamp) -> String {
 
 /// Decides what the executor does next.
 pub fn next(input: &Input<'_>) -> Next {
-    let Some((plan, execution)) = input.seen.plan.as_ref().zip(input.seen.execution.as_ref()) else {
-        let actions = leftovers(input.seen);
+    let Some((plan, execution)) = input.observed.plan.as_ref().zip(input.observed.execution.as_ref()) else {
+        let actions = leftovers(input.observed);
         return if actions.is_empty() { Next::Idle } else { Next::Write(actions) };
     };
     let command = Command { input, plan, execution };
     let next = match execution.step {
-        Step::Withdrawing => Ok(Next::Write(command.end())),
-        Step::Deleting if !execution.sources.iter().any(|source| input.seen.stays(source)) => Ok(command.drain()),
-        Step::Deleting if !input.executes => Ok(command.leave()),
+        Step::Withdrawing => Ok(Next::Write(command.cleanup_actions())),
+        Step::Deleting if !execution.sources.iter().any(|source| input.observed.is_live(source)) => {
+            Ok(command.await_drain())
+        }
+        Step::Deleting if !input.executes => Ok(command.abandon()),
         _ => command.advance(),
     };
     next.unwrap_or_else(|withdrawal| {
         let reason = withdrawal.reason.as_str();
-        let execution = Execution { withdrawal: Some(withdrawal), ..execution.at(Step::Withdrawing, input.now) };
+        let execution = Execution { withdrawal: Some(withdrawal), ..execution.with_step(Step::Withdrawing, input.now) };
         let note = format!("{} ({reason})", execution.message());
         Next::Write(vec![record(plan, execution), Action::event(regarding(plan), true, "ConsolidationWithdrawn", note)])
     })
@@ -143,7 +147,7 @@ impl Command<'_> {
     }
 
     fn enter(&self, step: Step) -> Action {
-        record(self.plan, self.execution.at(step, self.input.now))
+        record(self.plan, self.execution.with_step(step, self.input.now))
     }
 
     /// Advances a command that still has a node to delete.
@@ -155,14 +159,15 @@ impl Command<'_> {
         if let Some(refusal) = input.refusal {
             return Err(Reason::WriteRefused.because(refusal));
         }
-        let limit = if execution.step == Step::Launching { START + STEP } else { STEP };
+        let limit =
+            if execution.step == Step::Launching { INITIALIZATION_TIMEOUT + STEP_TIMEOUT } else { STEP_TIMEOUT };
         if self.waited() > limit {
             let step = execution.step.as_str();
             let message = format!("step {step} did not finish within {limit:#}; check Belay's controller logs");
             return Err(Reason::TimedOut.because(message));
         }
         let (sources, going): (Vec<&Source>, Vec<&Source>) =
-            execution.sources.iter().partition(|source| input.seen.stays(source));
+            execution.sources.iter().partition(|source| input.observed.is_live(source));
         if let Some(source) = going.first().filter(|_| execution.step != Step::Deleting) {
             let message = format!("node {} is already being removed by another controller or a user", source.node);
             return Err(Reason::NoCandidate.because(message));
@@ -178,7 +183,7 @@ impl Command<'_> {
             return self.first_validation(question);
         }
         let replacement = self.replacement()?;
-        let is_early = execution.step == Step::Validating && self.waited() < BINDINGS;
+        let is_early = execution.step == Step::Validating && self.waited() < BIND_GRACE_PERIOD;
         if is_early || replacement.is_some_and(|claim| !claim.is_initialized) {
             return Ok(Next::Wait);
         }
@@ -192,12 +197,12 @@ impl Command<'_> {
             |source: &&Source| Action::DeleteSource { name: source.node_claim.clone(), uid: source.uid.clone() };
         // Write the record every time, for its precondition. The step's start time is preserved.
         let since = if execution.step == Step::Deleting { execution.since } else { input.now };
-        let recorded = record(self.plan, execution.at(Step::Deleting, since));
+        let recorded = record(self.plan, execution.with_step(Step::Deleting, since));
         Ok(Next::Write([recorded].into_iter().chain(sources.iter().map(delete)).collect()))
     }
 
     fn missing_taints(&self, sources: &[&Source]) -> Result<Vec<Action>, Withdrawal> {
-        let seen = self.input.seen;
+        let seen = self.input.observed;
         let mut taints = Vec::new();
         for source in sources {
             let node = seen.claim_of(source).and_then(|claim| seen.node_of(claim));
@@ -240,26 +245,26 @@ impl Command<'_> {
             let message = format!("replacement NodeClaim {name} {what}; check Karpenter's logs");
             Err(Reason::ReplacementFailed.because(message))
         };
-        match self.input.seen.claims.iter().find(|claim| claim.object.name == *name && !claim.is_deleting) {
+        match self.input.observed.claims.iter().find(|claim| claim.object.name == *name && !claim.is_deleting) {
             // Karpenter deletes a NodeClaim if there is no capacity (`pkg/controllers/nodeclaim/lifecycle/launch.go`).
             None => failed("was deleted or never created"),
-            Some(claim) if claim.provider_id.is_empty() && self.waited() > LAUNCH => {
-                failed(&format!("was not launched within {LAUNCH:#}"))
+            Some(claim) if claim.provider_id.is_empty() && self.waited() > LAUNCH_TIMEOUT => {
+                failed(&format!("was not launched within {LAUNCH_TIMEOUT:#}"))
             }
-            Some(claim) if !claim.is_initialized && self.waited() > START => {
-                failed(&format!("was not initialized within {START:#}"))
+            Some(claim) if !claim.is_initialized && self.waited() > INITIALIZATION_TIMEOUT => {
+                failed(&format!("was not initialized within {INITIALIZATION_TIMEOUT:#}"))
             }
             claim => Ok(claim),
         }
     }
 
     /// Waits for the drain after all NodeClaims have been deleted, then finishes the command.
-    fn drain(&self) -> Next {
-        let is_there = self.execution.sources.iter().any(|source| self.input.seen.claim_of(source).is_some());
-        if is_there && self.input.executes && self.waited() <= DRAIN {
+    fn await_drain(&self) -> Next {
+        let is_there = self.execution.sources.iter().any(|source| self.input.observed.claim_of(source).is_some());
+        if is_there && self.input.executes && self.waited() <= DRAIN_TIMEOUT {
             return Next::Wait;
         }
-        let nodes = self.execution.named();
+        let nodes = self.execution.node_list();
         let (reason, note) = if is_there {
             let note = format!(
                 "Karpenter is still draining {nodes}, and Belay has stopped waiting. If the drain is stuck, check for \
@@ -270,24 +275,24 @@ impl Command<'_> {
             ("ConsolidationCompleted", format!("Removed {nodes}"))
         };
         let event = Action::event(regarding(self.plan), is_there, reason, note);
-        Next::Write(self.end().into_iter().chain([event]).collect())
+        Next::Write(self.cleanup_actions().into_iter().chain([event]).collect())
     }
 
     /// Abandons the command during deletion. Keeps the replacement, because a leader may be deleting the nodes.
-    fn leave(&self) -> Next {
+    fn abandon(&self) -> Next {
         let note = format!(
             "Stopped the removal of {}: {MODE_CHANGED}. Karpenter still drains any node that was already deleted",
-            self.execution.named()
+            self.execution.node_list()
         );
         let event = Action::event(regarding(self.plan), true, "ConsolidationWithdrawn", note);
-        Next::Write(self.end().into_iter().chain([event]).collect())
+        Next::Write(self.cleanup_actions().into_iter().chain([event]).collect())
     }
 
     /// Returns the cleanup actions. The record is cleared last.
-    fn end(&self) -> Vec<Action> {
-        let seen = self.input.seen;
+    fn cleanup_actions(&self) -> Vec<Action> {
+        let seen = self.input.observed;
         let Execution { step, sources, .. } = self.execution;
-        let pods_move = *step == Step::Deleting || sources.iter().any(|source| !seen.stays(source));
+        let pods_move = *step == Step::Deleting || sources.iter().any(|source| !seen.is_live(source));
         let mut actions = undo(seen, &self.execution.nodes(), pods_move);
         actions.push(Action::Record { plan: self.plan.clone(), execution: None });
         actions

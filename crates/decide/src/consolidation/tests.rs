@@ -12,7 +12,7 @@ const NEVER: usize = 0;
 
 const FAULTS: [Fault; 14] = [
     Fault::None,
-    Fault::ApiServerAway,
+    Fault::ApiServerUnavailable,
     Fault::NeverLaunched,
     Fault::NeverInitialized,
     Fault::NoCapacity,
@@ -24,11 +24,11 @@ const FAULTS: [Fault; 14] = [
     Fault::TaintRemoved,
     Fault::AnnotatedAndNeverInitialized,
     Fault::DeletionRefused,
-    Fault::SourceSucceeded,
+    Fault::SourceRecreated,
 ];
 
 #[test]
-fn a_command_removes_its_nodes_and_keeps_its_replacement() {
+fn command_removes_nodes_and_keeps_replacement() {
     for (replaces, left) in [(false, vec![]), (true, vec!["new"])] {
         let world = World::run(replaces, Fault::None, NEVER, NEVER);
         assert_eq!(world.nodes(), left);
@@ -37,7 +37,7 @@ fn a_command_removes_its_nodes_and_keeps_its_replacement() {
 }
 
 #[test]
-fn whenever_the_leader_dies_and_whatever_else_happens_nothing_of_a_command_is_left_behind() {
+fn command_leaves_nothing_behind_after_any_crash_or_fault() {
     for replaces in [false, true] {
         let writes = World::run(replaces, Fault::None, NEVER, NEVER).writes;
         for (fault, fault_after) in FAULTS.into_iter().flat_map(|fault| (1..=writes).map(move |after| (fault, after))) {
@@ -54,14 +54,14 @@ fn whenever_the_leader_dies_and_whatever_else_happens_nothing_of_a_command_is_le
                 let nodes = world.nodes();
                 let is_one_gone = SOURCES.iter().any(|source| !nodes.contains(source));
                 assert!(!(replaces && is_one_gone) || nodes.contains(&"new"), "{case}: the replacement is missing");
-                assert!(fault != Fault::SourceSucceeded || fault_after > 4 || nodes.contains(&"n2"), "{case}");
+                assert!(fault != Fault::SourceRecreated || fault_after > 4 || nodes.contains(&"n2"), "{case}");
             }
         }
     }
 }
 
 #[test]
-fn the_next_leader_completes_a_command_unless_its_replacement_was_recorded_and_not_created() {
+fn next_leader_resumes_unless_replacement_was_never_created() {
     for (replaces, undone) in [(false, vec![]), (true, vec![4])] {
         let writes = World::run(replaces, Fault::None, NEVER, NEVER).writes;
         let is_undone = |death: &usize| World::run(replaces, Fault::None, NEVER, *death).nodes().contains(&"n2");
@@ -70,7 +70,7 @@ fn the_next_leader_completes_a_command_unless_its_replacement_was_recorded_and_n
 }
 
 #[test]
-fn what_fails_while_the_replacement_starts_keeps_the_nodes_and_is_told_once() {
+fn fault_during_launch_keeps_nodes_and_is_reported_once() {
     // The record, two taints, the record again, the NodeClaim.
     const CREATED: usize = 5;
     let table = [
@@ -83,7 +83,7 @@ fn what_fails_while_the_replacement_starts_keeps_the_nodes_and_is_told_once() {
         (Fault::TaintRemoved, Reason::TaintRemoved),
         (Fault::AnnotatedAndNeverInitialized, Reason::NoCandidate),
         (Fault::DeletionRefused, Reason::WriteRefused),
-        (Fault::SourceSucceeded, Reason::NoCandidate),
+        (Fault::SourceRecreated, Reason::NoCandidate),
     ];
     for (fault, reason) in table {
         let world = World::run(true, fault, CREATED, NEVER);
@@ -95,15 +95,15 @@ fn what_fails_while_the_replacement_starts_keeps_the_nodes_and_is_told_once() {
 }
 
 #[test]
-fn a_leader_that_finds_a_command_half_deleted_looks_again_before_it_deletes_the_rest() {
+fn new_leader_revalidates_partly_deleted_command() {
     // The record, two taints, the record twice more, the first NodeClaim.
     const HALF: usize = 6;
     assert_eq!(World::run(false, Fault::BudgetCloses, HALF, HALF).nodes(), ["n2"]);
-    assert_eq!(World::run(false, Fault::ApiServerAway, HALF, NEVER).withdrawn, [Reason::TimedOut]);
+    assert_eq!(World::run(false, Fault::ApiServerUnavailable, HALF, NEVER).withdrawn, [Reason::TimedOut]);
 }
 
 #[test]
-fn who_undoes_a_command_beside_its_leader_never_takes_the_replacement_of_nodes_that_are_about_to_be_deleted() {
+fn concurrent_undo_keeps_replacement_once_deletion_starts() {
     let node = |name: &str| NodeView { name: name.into(), provider_id: name.into(), ..NodeView::default() };
     let old = NodeClaimView { object: world::object("c1"), ..world::claim("n1", "n1") };
     let new = NodeClaimView { is_replacement: true, ..world::claim("new", "new") };
@@ -112,7 +112,8 @@ fn who_undoes_a_command_beside_its_leader_never_takes_the_replacement_of_nodes_t
         execution.sources[0].uid.clone_from(&old.object.uid);
         let (nodes, claims) = (vec![node("n1"), node("new")], vec![old.clone(), new.clone()]);
         let seen = ObservedState { plan: Some(world::object("cluster")), execution: Some(execution), nodes, claims };
-        let input = Input { seen: &seen, executes: false, refusal: None, verdict: None, now: Timestamp::UNIX_EPOCH };
+        let input =
+            Input { observed: &seen, executes: false, refusal: None, verdict: None, now: Timestamp::UNIX_EPOCH };
         let Next::Write(actions) = next(&input) else { panic!("nothing is undone") };
         actions
     };
@@ -135,33 +136,35 @@ fn ended(pool: &str, withdrawal: Option<Reason>) -> Execution {
 }
 
 #[test]
-fn after_a_command_of_one_pool_the_others_come_first() {
-    let (mut turns, pools) = (Turns::default(), ["a", "b", "c"].map(str::to_owned));
-    let order = |turns: &Turns| turns.order(&pools).iter().map(|set| set.concat()).collect::<Vec<_>>().join(" ");
+fn pools_take_turns() {
+    let (mut turns, pools) = (PoolRotation::default(), ["a", "b", "c"].map(str::to_owned));
+    let order = |turns: &PoolRotation| turns.order(&pools).iter().map(|set| set.concat()).collect::<Vec<_>>().join(" ");
     assert_eq!(order(&turns), "abc");
     for (pool, expected) in [("b", "ac b abc"), ("a", "c b a abc"), ("c", "b a c abc"), ("b", "a c b abc")] {
-        turns.ended(&ended(pool, None), &[], Timestamp::UNIX_EPOCH);
+        turns.record_finished(&ended(pool, None), &[], Timestamp::UNIX_EPOCH);
         assert_eq!(order(&turns), expected);
     }
 }
 
 #[test]
-fn a_command_that_was_withdrawn_waits_longer_each_time() {
-    let (mut turns, at) = (Turns::default(), |minutes| Timestamp::UNIX_EPOCH + SignedDuration::from_mins(minutes));
-    turns.ended(&ended("a", Some(Reason::NoBudget)), &[], at(0));
+fn withdrawn_command_backs_off_exponentially() {
+    let (mut turns, at) =
+        (PoolRotation::default(), |minutes| Timestamp::UNIX_EPOCH + SignedDuration::from_mins(minutes));
+    turns.record_finished(&ended("a", Some(Reason::NoBudget)), &[], at(0));
     assert_eq!([1, 2].map(|minute| turns.claims_in_backoff(at(minute)).len()), [1, 0]);
     assert!(turns.replacements_in_backoff(at(1)).is_empty());
-    turns.ended(&ended("a", Some(Reason::ReplacementFailed)), &[], at(2));
+    turns.record_finished(&ended("a", Some(Reason::ReplacementFailed)), &[], at(2));
     assert_eq!([5, 6].map(|minute| turns.claims_in_backoff(at(minute)).len()), [1, 0]);
     assert_eq!(turns.replacements_in_backoff(at(3)), ["a"]);
 }
 
 #[test]
-fn a_node_that_came_during_a_drain_is_left_alone_twice_as_long_as_the_one_whose_drain_that_was() {
-    let (mut turns, at) = (Turns::default(), |minutes| Timestamp::UNIX_EPOCH + SignedDuration::from_mins(minutes));
+fn node_created_during_drain_gets_doubled_backoff() {
+    let (mut turns, at) =
+        (PoolRotation::default(), |minutes| Timestamp::UNIX_EPOCH + SignedDuration::from_mins(minutes));
     let mut command = ended("a", None);
     for (now, until, next) in [(0, 2, "c2"), (2, 6, "c3"), (6, 14, "c4")] {
-        turns.ended(&command, &[next.to_owned()], at(now));
+        turns.record_finished(&command, &[next.to_owned()], at(now));
         assert_eq!(turns.claims_in_backoff(at(until - 1)), [next]);
         assert!(turns.claims_in_backoff(at(until)).is_empty());
         command.sources[0].node_claim = next.to_owned();
@@ -169,20 +172,21 @@ fn a_node_that_came_during_a_drain_is_left_alone_twice_as_long_as_the_one_whose_
 }
 
 #[test]
-fn a_pool_whose_replacement_karpenter_has_removed_again_gets_the_next_one_later_each_time() {
-    let (mut turns, at) = (Turns::default(), |minutes| Timestamp::UNIX_EPOCH + SignedDuration::from_mins(minutes));
+fn pool_backs_off_when_karpenter_removes_its_replacement() {
+    let (mut turns, at) =
+        (PoolRotation::default(), |minutes| Timestamp::UNIX_EPOCH + SignedDuration::from_mins(minutes));
     for (now, until) in [(0, 2), (2, 6), (6, 14)] {
-        turns.ended(&ended("a", None), &[], at(now));
+        turns.record_finished(&ended("a", None), &[], at(now));
         assert!(turns.back_off_from_undone(|_| false, at(now)).is_empty());
         assert_eq!([1, 0], [0; 2].map(|_| turns.back_off_from_undone(|_| true, at(now)).len()));
         assert_eq!([until - 1, until].map(|minute| turns.replacements_in_backoff(at(minute)).len()), [1, 0]);
     }
-    turns.ended(&ended("a", None), &[], at(20));
+    turns.record_finished(&ended("a", None), &[], at(20));
     assert!(turns.back_off_from_undone(|_| true, at(80)).is_empty(), "a removal after an hour causes no backoff");
 }
 
 #[test]
-fn the_name_of_a_replacement_fits_into_a_label() {
+fn replacement_name_fits_in_label_value() {
     let now: Timestamp = "2026-12-24T12:00:00Z".parse().unwrap();
     for (pool, length) in [("a".to_owned(), 13), ("a".repeat(63), 63), (format!("{}.b", "a".repeat(50)), 62)] {
         let actions = begin(&world::object("cluster"), Vec::new(), Vec::new(), Some(&pool), now);
@@ -192,7 +196,7 @@ fn the_name_of_a_replacement_fits_into_a_label() {
 }
 
 #[test]
-fn a_replacement_is_made_of_its_pools_template_and_kept_from_karpenter() {
+fn replacement_uses_pool_template_and_do_not_disrupt() {
     let hashes = json!({"karpenter.sh/nodepool-hash": "7", "karpenter.sh/nodepool-hash-version": "v3"});
     let mut pool = json!({
         "metadata": {"name": "a", "uid": "u", "annotations": hashes},

@@ -22,9 +22,10 @@ pub(super) fn leftovers(seen: &ObservedState) -> Vec<Action> {
         Reference { api_version: "karpenter.sh/v1", kind: "NodeClaim", name, uid, field: None }
     });
     if let Some(regarding) = node.or(claim).filter(|_| !actions.is_empty()) {
-        let words = "Cleaned up taints, labels or a replacement NodeClaim from a consolidation that is not recorded in \
+        let words =
+            "Cleaned up taints, labels or a replacement NodeClaim from a consolidation that is not recorded in \
                      the ConsolidationPlan. No action is needed"
-            .to_owned();
+                .to_owned();
         actions.push(Action::event(regarding, true, "ConsolidationWithdrawn", words));
     }
     actions

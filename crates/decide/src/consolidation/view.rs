@@ -57,7 +57,7 @@ impl ObservedState {
     }
 
     /// Returns whether the source's NodeClaim exists and is not being deleted.
-    pub(super) fn stays(&self, source: &Source) -> bool {
+    pub(super) fn is_live(&self, source: &Source) -> bool {
         self.claim_of(source).is_some_and(|claim| !claim.is_deleting)
     }
 }

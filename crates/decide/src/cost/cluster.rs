@@ -26,21 +26,21 @@ use belay_core::node_pool;
 use jiff::{SignedDuration, Timestamp};
 
 pub use budgets::{Budget, Selects};
-pub use other_writers::{Scope, StandDown};
+pub use other_writers::{PauseChange, Scope};
 pub use pods::{KnownPod, Labels};
-pub use reconcile::{Ranked, ReconcileOutcome, ReconcileProgress};
-pub use steering::{KnownDeployment, Steered};
+pub use reconcile::{RankingChanges, ReconcileOutcome, ReconcileProgress};
+pub use steering::{KnownDeployment, MarkedPod};
 
 use super::nodes::Nodes;
-use super::ranking::{Freed, Occupancies, Ranking};
+use super::ranking::{FreedTimes, Occupancies, Ranking};
 use super::values::ValueContext;
-use super::view::{CostPod, Keep, NodeFacts, Options, SetView};
+use super::view::{CostPod, KeepReason, NodeFacts, Options, SetView};
 use other_writers::OtherWriters;
 use pods::{PodEntry, Pods};
 
 /// How long an admitted binding is assumed before the pod is observed as bound. The watch normally delivers it within
 /// milliseconds, and the scheduler retries a failed binding.
-const BIND_SEEN_WITHIN: SignedDuration = SignedDuration::from_secs(30);
+const ASSUMED_BIND_TTL: SignedDuration = SignedDuration::from_secs(30);
 
 /// A pod's namespace and name.
 pub type PodName = (Arc<str>, Arc<str>);
@@ -68,16 +68,16 @@ pub struct KnownSet {
 
 /// A pod whose binding the webhook admitted, but that has not been observed as bound yet.
 #[derive(Clone, Debug)]
-struct Assumed {
+struct AssumedPod {
     /// The pod as it will be after binding.
     pod: CostPod,
     at: Timestamp,
 }
 
-impl Assumed {
+impl AssumedPod {
     fn is_unexpired(&self, now: Timestamp) -> bool {
         // Another thread's time can be slightly ahead. A time far in the future means that the clock was set back.
-        now.duration_since(self.at).abs() < BIND_SEEN_WITHIN
+        now.duration_since(self.at).abs() < ASSUMED_BIND_TTL
     }
 }
 
@@ -86,18 +86,18 @@ impl Assumed {
 pub struct Cluster {
     options: Options,
     /// The initial length of a pause caused by another controller.
-    stand_down: SignedDuration,
+    pause_period: SignedDuration,
     pods: Pods,
     sets: HashMap<Arc<str>, KnownSet>,
     /// ReplicaSet UIDs, keyed by Deployment UID.
-    sets_of: HashMap<Box<str>, BTreeSet<Arc<str>>>,
+    sets_by_deployment: HashMap<Box<str>, BTreeSet<Arc<str>>>,
     /// Nodes as the watch delivered them.
     observed: HashMap<Arc<str>, NodeFacts>,
     /// Nodes merged with their NodeClaims, NodePools, the plan and pauses.
     nodes: Nodes,
     claims: HashMap<Arc<str>, Claim>,
     /// NodeClaim names, keyed by node name. A node being removed and its successor can have the same name.
-    claims_of: HashMap<Arc<str>, BTreeSet<Arc<str>>>,
+    claims_by_node: HashMap<Arc<str>, BTreeSet<Arc<str>>>,
     /// For each NodePool, whether consolidation is disabled.
     pools: HashMap<Box<str>, bool>,
     /// Whether any NodePool or NodeClaim existed at the last reconcile.
@@ -106,12 +106,12 @@ pub struct Cluster {
     steering: steering::Steering,
     budgets: budgets::Budgets,
     other_writers: OtherWriters,
-    stand_downs: Vec<StandDown>,
-    assumed: HashMap<Arc<str>, Assumed>,
+    pause_changes: Vec<PauseChange>,
+    assumed: HashMap<Arc<str>, AssumedPod>,
     occupancies: Occupancies,
     ranking: Ranking,
     ranked_at: Option<Timestamp>,
-    freed: Freed,
+    freed: FreedTimes,
     dirty: Dirty,
     /// The index of the `settle` period in which the last reconcile ran.
     last_reconcile_period: Option<i64>,
@@ -138,26 +138,26 @@ impl Cluster {
     pub fn new(options: Options, stand_down: SignedDuration) -> Self {
         Self {
             options,
-            stand_down,
+            pause_period: stand_down,
             pods: Pods::default(),
             sets: HashMap::new(),
-            sets_of: HashMap::new(),
+            sets_by_deployment: HashMap::new(),
             observed: HashMap::new(),
             nodes: Nodes::new(),
             claims: HashMap::new(),
-            claims_of: HashMap::new(),
+            claims_by_node: HashMap::new(),
             pools: HashMap::new(),
             has_karpenter: false,
             planned: planned::Planned::new(),
             steering: steering::Steering::default(),
             budgets: budgets::Budgets::default(),
             other_writers: OtherWriters::default(),
-            stand_downs: Vec::new(),
+            pause_changes: Vec::new(),
             assumed: HashMap::new(),
             occupancies: Occupancies::new(),
             ranking: Ranking::default(),
             ranked_at: None,
-            freed: Freed::new(),
+            freed: FreedTimes::new(),
             dirty: Dirty::default(),
             last_reconcile_period: None,
             only_ranks: false,
@@ -173,7 +173,7 @@ impl Cluster {
     /// Merges everything that is known about a node.
     fn rebuild_node(&mut self, name: &str) {
         let facts = self.observed.get(name).map(|observed| {
-            let names = self.claims_of.get(name).into_iter().flatten();
+            let names = self.claims_by_node.get(name).into_iter().flatten();
             let claims: Vec<&Claim> = names.filter_map(|claim| self.claims.get(claim)).collect();
             // Listing a never-consolidated pool by its exact name implies that another tool removes its nodes.
             let is_named = |pool: &str| self.options.pools.iter().flatten().any(|entry| **entry == *pool);
@@ -185,12 +185,12 @@ impl Cluster {
             NodeFacts {
                 leaving: observed.leaving || claims.iter().any(|claim| claim.leaving),
                 drifted: observed.drifted || claims.iter().any(|claim| claim.drifted),
-                planned: observed.planned || self.planned.get(name).is_some_and(|mention| mention.counts),
+                planned: observed.planned || self.planned.get(name).is_some_and(|mention| mention.is_effective),
                 keep: observed
                     .keep
-                    .or(is_still.then_some(Keep::ConsolidationOff))
-                    .or(is_fixed.then_some(Keep::FixedGroup)),
-                stood_down: self.other_writers.has(&Scope::Node(name.into())),
+                    .or(is_still.then_some(KeepReason::ConsolidationOff))
+                    .or(is_fixed.then_some(KeepReason::FixedGroup)),
+                paused: self.other_writers.is_paused(&Scope::Node(name.into())),
                 ..observed.clone()
             }
         });
@@ -202,7 +202,7 @@ impl Cluster {
             None => drop(self.nodes.remove(name)),
         }
         self.dirty.nodes.insert(name.into());
-        self.dirty.sets.extend(self.pods.on(name).filter_map(|kept| kept.known.pod.set.clone()));
+        self.dirty.sets.extend(self.pods.pods_on_node(name).filter_map(|kept| kept.known.pod.set.clone()));
     }
 
     /// Rebuilds all nodes when Karpenter appears or disappears, because that affects the nodes it does not manage.
@@ -220,7 +220,7 @@ impl Cluster {
         let settle = self.settle_seconds();
         let next = now.as_second() - now.as_second().rem_euclid(settle) + settle;
         let next = Timestamp::from_second(next).unwrap_or(Timestamp::MAX);
-        self.other_writers.next().map_or(next, |other_writers| other_writers.min(next))
+        self.other_writers.next_expiry().map_or(next, |other_writers| other_writers.min(next))
     }
 
     fn settle_seconds(&self) -> i64 {

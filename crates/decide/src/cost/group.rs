@@ -2,8 +2,8 @@
 
 use jiff::Timestamp;
 
-use super::view::{CostPod, Keep, NodeFacts, Options, PodHold};
-use super::{code, pools};
+use super::view::{CostPod, KeepReason, NodeFacts, Options, PodHold};
+use super::{encoding, pools};
 use crate::node_removal;
 
 /// How urgently a node should be emptied, most urgent first.
@@ -35,7 +35,7 @@ impl Group {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Protection {
     /// The node or its pool is excluded from removal.
-    Node(Keep),
+    Node(KeepReason),
     /// The node is not in any of the ranked pools.
     OtherPool,
     /// Belay is paused because another controller writes deletion costs on the node.
@@ -70,7 +70,7 @@ pub struct Occupancy {
 
 impl Occupancy {
     /// Summarizes the pods of one node, given in any order.
-    pub fn of<'a>(pods: impl IntoIterator<Item = &'a CostPod>) -> Self {
+    pub fn from_pods<'a>(pods: impl IntoIterator<Item = &'a CostPod>) -> Self {
         let mut occupancy = Self::default();
         for pod in pods.into_iter().filter(|pod| pod.is_active()) {
             occupancy.pods += u32::from(pod.movable);
@@ -81,7 +81,7 @@ impl Occupancy {
             if let Some(since) = pod.blocked_since {
                 occupancy.blocked = occupancy.blocked.take().into_iter().chain([(since, name())]).min();
             }
-            if let Some(rank) = pod.cost_owner.written().and_then(code::rank_of) {
+            if let Some(rank) = pod.cost_owner.written().and_then(encoding::rank_of) {
                 match occupancy.votes.binary_search_by_key(&rank, |vote| vote.0) {
                     Ok(at) => occupancy.votes[at].1 += 1,
                     Err(at) => occupancy.votes.insert(at, (rank, 1)),
@@ -128,7 +128,7 @@ pub(super) fn group(
     options: &Options,
     now: Timestamp,
 ) -> Result<Group, Protection> {
-    if facts.stood_down {
+    if facts.paused {
         return Err(Protection::StoodDown);
     }
     if let Some(entries) = &options.pools
@@ -146,7 +146,7 @@ pub(super) fn group(
     match facts.keep {
         None => {}
         // The node would not be removed for being empty, but it is being removed anyway.
-        Some(Keep::ConsolidationOff | Keep::FixedGroup) if group != Group::Normal => {}
+        Some(KeepReason::ConsolidationOff | KeepReason::FixedGroup) if group != Group::Normal => {}
         Some(keep) => return Err(Protection::Node(keep)),
     }
     if let Some((pod, hold)) = &occupancy.hold {

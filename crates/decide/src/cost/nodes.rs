@@ -19,7 +19,7 @@ pub(super) type ByNode<V> = HashMap<Arc<str>, V, foldhash::fast::FixedState>;
 #[derive(Clone, Default)]
 pub struct Nodes {
     all: Slab<NodeFacts>,
-    found: ByNode<usize>,
+    by_name: ByNode<usize>,
     sorted: BTreeMap<Arc<str>, usize>,
 }
 
@@ -29,16 +29,16 @@ impl Nodes {
     }
 
     pub fn get(&self, name: &str) -> Option<&NodeFacts> {
-        self.all.get(*self.found.get(name)?)
+        self.all.get(*self.by_name.get(name)?)
     }
 
     pub fn get_mut(&mut self, name: &str) -> Option<&mut NodeFacts> {
-        self.all.get_mut(*self.found.get(name)?)
+        self.all.get_mut(*self.by_name.get(name)?)
     }
 
     /// Returns the stored name, so that callers can share its allocation.
     pub fn name(&self, name: &str) -> Option<&Arc<str>> {
-        self.found.get_key_value(name).map(|(name, _)| name)
+        self.by_name.get_key_value(name).map(|(name, _)| name)
     }
 
     /// Inserts or updates a node, and returns its previous state.
@@ -47,13 +47,13 @@ impl Nodes {
             return Some(std::mem::replace(known, facts));
         }
         let id = self.all.insert(facts);
-        self.found.insert(Arc::clone(&name), id);
+        self.by_name.insert(Arc::clone(&name), id);
         self.sorted.insert(name, id);
         None
     }
 
     pub fn remove(&mut self, name: &str) -> Option<NodeFacts> {
-        let id = self.found.remove(name)?;
+        let id = self.by_name.remove(name)?;
         self.sorted.remove(name);
         self.all.try_remove(id)
     }

@@ -1,7 +1,7 @@
 //! Assigns ranks to an ordered list of nodes. Ranks are negative numbers with gaps, so that adding, removing or moving
 //! a node does not change the other ranks.
 
-use super::code::RANKS;
+use super::encoding::RANKS;
 
 /// The preferred gap between ranks. The rest of the range is left at both ends, where most nodes are added.
 const STEP: i32 = 16;
@@ -10,7 +10,7 @@ const STEP: i32 = 16;
 ///
 /// Existing ranks must be ascending. They are kept unless a gap is exhausted, in which case as few neighbors as
 /// possible are renumbered. If an end of the range is exhausted, all are renumbered.
-pub(super) fn number(row: &[Option<i32>]) -> (Vec<i32>, usize) {
+pub(super) fn assign_ranks(row: &[Option<i32>]) -> (Vec<i32>, usize) {
     let mut row = row.to_vec();
     let mut anew = 0;
     // Half of the range is reserved for the ends.
@@ -24,7 +24,7 @@ pub(super) fn number(row: &[Option<i32>]) -> (Vec<i32>, usize) {
             let high = row.get(window.end).copied().flatten().unwrap_or(0);
             let whole = window.len() == row.len();
             if whole || high - low > window.len() as i32 * least {
-                place(&mut row[window], low, high, step);
+                assign_between(&mut row[window], low, high, step);
                 break;
             }
             least = (step / 2).max(2);
@@ -40,7 +40,7 @@ pub(super) fn number(row: &[Option<i32>]) -> (Vec<i32>, usize) {
 }
 
 /// Assigns ranks between `low` and `high`: evenly, or `step` apart if either is an end of the range.
-fn place(window: &mut [Option<i32>], low: i32, high: i32, step: i32) {
+fn assign_between(window: &mut [Option<i32>], low: i32, high: i32, step: i32) {
     let count = window.len() as i32;
     let step = step.min((high - low) / (count + 1));
     let first = match (low == -RANKS, high == 0) {

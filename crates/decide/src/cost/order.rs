@@ -48,17 +48,17 @@ impl Candidate {
     }
 
     /// Returns the group and the pod count minus its tolerance. Both bounds are monotonic in the pod count.
-    fn least(&self) -> (Group, u32) {
+    fn lower_bound(&self) -> (Group, u32) {
         (self.group, if self.young { 0 } else { self.pods.saturating_sub(tolerance(self.pods)) })
     }
 
-    fn most(&self) -> (Group, u32) {
+    fn upper_bound(&self) -> (Group, u32) {
         (self.group, if self.young { u32::MAX } else { self.pods.saturating_add(tolerance(self.pods)) })
     }
 
     /// Returns whether this node should be emptied before `other`, even allowing for the tolerances.
     fn is_clearly_before(&self, other: &Self) -> bool {
-        self.most() < other.least()
+        self.upper_bound() < other.lower_bound()
     }
 }
 
@@ -109,7 +109,7 @@ pub(super) fn choose(candidates: Vec<Candidate>, places: usize) -> Vec<Candidate
 /// Orders the chosen nodes. Nodes that moved or are new are returned without a rank.
 pub(super) fn arrange(chosen: &[Candidate]) -> Vec<Candidate> {
     let ranked = chosen.partition_point(|node| node.rank.is_some());
-    let stays = staying(&chosen[..ranked]);
+    let stays = keeps_position(&chosen[..ranked]);
     let mut kept = Vec::with_capacity(chosen.len());
     let mut moving = Vec::new();
     for (at, node) in chosen.iter().enumerate() {
@@ -147,8 +147,8 @@ pub(super) fn arrange(chosen: &[Candidate]) -> Vec<Candidate> {
 ///
 /// A subset is valid if each node's `upper_bound` reaches the highest `lower_bound` before it. The algorithm tracks the
 /// best weight for each such highest `lower_bound`. Each node is either skipped or added to the levels it reaches.
-fn staying(ranked: &[Candidate]) -> Vec<bool> {
-    let mut levels: Vec<_> = ranked.iter().map(Candidate::least).collect();
+fn keeps_position(ranked: &[Candidate]) -> Vec<bool> {
+    let mut levels: Vec<_> = ranked.iter().map(Candidate::lower_bound).collect();
     levels.sort_unstable();
     levels.dedup();
     // Indexed by `level + 1`, with `best[0]` for the empty subset. `None` if no subset has reached that level.
@@ -156,8 +156,8 @@ fn staying(ranked: &[Candidate]) -> Vec<bool> {
     best[0] = Some(0);
     let mut raised_from = Vec::with_capacity(ranked.len());
     let bounds = |node: &Candidate| {
-        let own = levels.partition_point(|level| *level < node.least()) + 1;
-        let reached = levels.partition_point(|level| *level <= node.most());
+        let own = levels.partition_point(|level| *level < node.lower_bound()) + 1;
+        let reached = levels.partition_point(|level| *level <= node.upper_bound());
         (own, reached)
     };
     for node in ranked {

@@ -11,7 +11,7 @@ use jiff::Timestamp;
 
 use super::group::Occupancy;
 use super::nodes::Nodes;
-use super::ranking::{Occupancies, Ranking, Remembered, rank};
+use super::ranking::{Occupancies, Ranking, RankingHistory, rank};
 use super::values::{ValueContext, desired};
 use super::view::{CostPod, Options, SetView};
 
@@ -39,11 +39,11 @@ pub struct Pass {
 
 /// Computes all ranks and values of a cluster without any history.
 pub fn pass(input: &Input<'_>) -> Pass {
-    pass_remembering(input, Remembered::default())
+    pass_with_history(input, RankingHistory::default())
 }
 
 /// Computes all ranks and values of a cluster.
-pub fn pass_remembering(input: &Input<'_>, remembered: Remembered<'_>) -> Pass {
+pub fn pass_with_history(input: &Input<'_>, remembered: RankingHistory<'_>) -> Pass {
     let mut on_node: HashMap<&str, Vec<&CostPod>> = HashMap::with_capacity(input.nodes.len());
     let mut of_set: HashMap<&str, Vec<usize>> = HashMap::with_capacity(input.sets.len());
     for (at, pod) in input.pods.iter().enumerate() {
@@ -54,7 +54,8 @@ pub fn pass_remembering(input: &Input<'_>, remembered: Remembered<'_>) -> Pass {
             of_set.entry(set).or_default().push(at);
         }
     }
-    let occupancies: Occupancies = on_node.into_iter().map(|(node, pods)| (node.into(), Occupancy::of(pods))).collect();
+    let occupancies: Occupancies =
+        on_node.into_iter().map(|(node, pods)| (node.into(), Occupancy::from_pods(pods))).collect();
     let ranking = rank(input.nodes, &occupancies, remembered, input.options, input.now);
     let context = ValueContext { nodes: input.nodes, ranking: &ranking, options: input.options, now: input.now };
     let mut wanted = vec![None; input.pods.len()];

@@ -1,6 +1,6 @@
 //! The ranks of a cluster's nodes.
 
-mod make;
+mod build;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 
-pub(super) use self::make::rank_changed;
-pub use self::make::{Remembered, rank};
+pub(super) use self::build::rank_changed;
+pub use self::build::{RankingHistory, rank};
 use super::group::{Group, Occupancy, Protection};
 use super::nodes::{ByNode, Nodes};
 
@@ -17,25 +17,25 @@ use super::nodes::{ByNode, Nodes};
 pub type Occupancies = BTreeMap<Arc<str>, Occupancy>;
 
 /// When the last blocking pod left each node, by node name.
-pub type Freed = BTreeMap<Arc<str>, Timestamp>;
+pub type FreedTimes = BTreeMap<Arc<str>, Timestamp>;
 
 /// The names of all nodes. Rankings share this until a node is added or removed, so that they can be compared by index
 /// instead of by name.
 #[derive(Default)]
 struct Names {
     sorted: Vec<Arc<str>>,
-    places: ByNode<u32>,
+    indexes: ByNode<u32>,
 }
 
 impl Names {
-    fn of(nodes: &Nodes) -> Self {
+    fn from_nodes(nodes: &Nodes) -> Self {
         let sorted: Vec<_> = nodes.keys().cloned().collect();
         let places = sorted.iter().cloned().zip(0..).collect();
-        Self { sorted, places }
+        Self { sorted, indexes: places }
     }
 
     /// Returns whether these are exactly the names of `nodes`, compared by pointer.
-    fn are_of(&self, nodes: &Nodes) -> bool {
+    fn matches(&self, nodes: &Nodes) -> bool {
         let mut pairs = self.sorted.iter().zip(nodes.keys());
         self.sorted.len() == nodes.len() && pairs.all(|(one, other)| Arc::ptr_eq(one, other))
     }
@@ -58,7 +58,7 @@ impl fmt::Debug for Names {
 /// The ranking decision for a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    Ranked(Ranked),
+    Ranked(RankedNode),
     /// The node is eligible, but other nodes should be emptied first.
     Waiting {
         group: Group,
@@ -71,7 +71,7 @@ pub enum Verdict {
 
 /// A node's position in the order in which nodes should be emptied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ranked {
+pub struct RankedNode {
     pub group: Group,
     /// The number of pods that would have to be rescheduled.
     pub pods: u32,
@@ -91,7 +91,7 @@ pub struct Ranking {
     ranks: ByNode<i32>,
     /// The ascending indexes of nodes whose verdict can change with time or with other nodes' ranks, even if the nodes
     /// and their pods do not change.
-    unsteady: Vec<u32>,
+    volatile: Vec<u32>,
     /// The number of nodes whose rank changed only because a gap between ranks was exhausted.
     pub renumbered: usize,
 }
@@ -123,7 +123,7 @@ impl Ranking {
 
     /// Returns the node's verdict, or `None` if the node did not exist.
     pub fn verdict(&self, node: &str) -> Option<&Verdict> {
-        self.verdicts.get(*self.names.places.get(node)? as usize)
+        self.verdicts.get(*self.names.indexes.get(node)? as usize)
     }
 
     /// Returns all verdicts in name order.
@@ -141,8 +141,8 @@ impl Ranking {
     }
 
     /// Returns the nodes ranked immediately before and after `node`.
-    pub fn neighbours(&self, node: &str) -> (Option<&str>, Option<&str>) {
-        let place = self.names.places.get(node);
+    pub fn neighbors(&self, node: &str) -> (Option<&str>, Option<&str>) {
+        let place = self.names.indexes.get(node);
         let Some(at) = self.order.iter().position(|other| Some(other) == place) else {
             return (None, None);
         };

@@ -27,18 +27,18 @@ pub fn order(pods: &[&CostPod], related: &[&CostPod], cost: impl Fn(usize) -> i3
         *on_node.entry(pod.node.as_deref()).or_default() += 1;
     }
     let active = pods.iter().enumerate().filter(|(_, pod)| pod.is_active());
-    let mut ages: Vec<Age<'_>> = active
+    let mut ages: Vec<SortEntry<'_>> = active
         .map(|(at, pod)| {
             let neighbours = on_node.get(&pod.node.as_deref()).copied().unwrap_or_default();
             let doubled = Reverse(neighbours);
             let class = (pod.node.is_some(), phase(pod.phase), pod.is_ready(), cost(at), doubled);
-            Age::of(at, class, pod, now)
+            SortEntry::new(at, class, pod, now)
         })
         .collect();
     ages.sort_by(|one, other| one.magnitudes().cmp(&other.magnitudes()).then_with(|| one.pod.uid.cmp(&other.pod.uid)));
     let mut batches = Vec::new();
     for alike in ages.chunk_by(|one, other| one.magnitudes() == other.magnitudes()) {
-        batches.extend(batch(alike));
+        batches.extend(split_into_batches(alike));
     }
     batches
 }
@@ -55,7 +55,7 @@ fn phase(phase: PodPhase) -> u8 {
 }
 
 /// A pod with its sort keys.
-struct Age<'a> {
+struct SortEntry<'a> {
     at: usize,
     class: Class,
     pod: &'a CostPod,
@@ -70,8 +70,8 @@ type Magnitude = Option<i64>;
 /// See [`SortEntry::magnitudes`].
 type Magnitudes = (Class, Option<Magnitude>, Option<(Reverse<i32>, Reverse<i32>, Magnitude)>);
 
-impl<'a> Age<'a> {
-    fn of(at: usize, class: Class, pod: &'a CostPod, now: Timestamp) -> Self {
+impl<'a> SortEntry<'a> {
+    fn new(at: usize, class: Class, pod: &'a CostPod, now: Timestamp) -> Self {
         let ready = match pod.readiness {
             Readiness::Ready(since) => Some((since, since.map(|since| magnitude(since, now)))),
             Readiness::NotReady(_) => None,
@@ -122,8 +122,8 @@ fn magnitude(since: Timestamp, now: Timestamp) -> i64 {
 }
 
 /// Splits pods with equal magnitudes, sorted by UID, wherever all pods on one side sort before all on the other.
-fn batch(alike: &[Age<'_>]) -> Vec<Vec<usize>> {
-    let mut times: Vec<_> = alike.iter().map(Age::time).collect();
+fn split_into_batches(alike: &[SortEntry<'_>]) -> Vec<Vec<usize>> {
+    let mut times: Vec<_> = alike.iter().map(SortEntry::time).collect();
     times.sort_unstable();
     if times.windows(2).all(|two| two[0] != two[1]) {
         // All times differ, so the UID alone decides.

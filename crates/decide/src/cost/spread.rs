@@ -40,7 +40,7 @@ pub(super) struct Member<'a> {
     /// The value of each constraint's topology key on the pod's node, in constraint order.
     pub(super) domains: Vec<Option<&'a str>>,
     /// The position of the pod's node in the ranking.
-    pub(super) place: Place,
+    pub(super) place: NodePosition,
     /// The tie-breaker within a tier: the node's rank if the encoding includes it, otherwise 0.
     pub(super) low: i32,
     /// Whether the pod is new, and so does not have to be in order within its domain yet.
@@ -53,13 +53,13 @@ pub(super) struct Member<'a> {
 
 /// A node's position in the order in which nodes should be emptied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Place {
+pub(super) enum NodePosition {
     Ranked(i32),
     /// The node is waiting or protected. All unranked nodes are equal, so protecting one causes no writes on the others.
     Unranked,
 }
 
-impl Place {
+impl NodePosition {
     /// Returns the rank, or 0 if unranked.
     pub(super) fn rank(self) -> i32 {
         match self {
@@ -78,7 +78,7 @@ struct Problem {
     /// Each pod's cell. The pods in a cell share a domain for every constraint.
     cells: Vec<usize>,
     cell_count: usize,
-    places: Vec<Place>,
+    places: Vec<NodePosition>,
     lows: Vec<i32>,
     young: Vec<bool>,
     last: Vec<bool>,
@@ -94,7 +94,7 @@ enum Turn {
 }
 
 impl Problem {
-    fn of(members: &[Member<'_>], max_skews: &[i32]) -> Self {
+    fn new(members: &[Member<'_>], max_skews: &[i32]) -> Self {
         let mut constraints = Vec::new();
         let mut domains = vec![Vec::with_capacity(max_skews.len()); members.len()];
         for (at, max_skew) in max_skews.iter().enumerate() {
@@ -142,13 +142,13 @@ impl Problem {
                 column.sort_unstable_by(|one, other| other.cmp(one));
             }
             columns.sort_by_key(|column| Reverse(column.len()));
-            is_level(&columns, *max_skew)
+            is_balanced(&columns, *max_skew)
         })
     }
 }
 
 /// Checks [`Problem::is_sound`] for one constraint. The columns must be sorted by descending height.
-fn is_level(columns: &[Vec<Turn>], max_skew: usize) -> bool {
+fn is_balanced(columns: &[Vec<Turn>], max_skew: usize) -> bool {
     let highest = columns.first().map_or(0, Vec::len);
     (0..highest).all(|height| {
         // Among the pods that must be deleted before one at this height, find the latest. Also find the latest in
@@ -177,9 +177,9 @@ fn is_level(columns: &[Vec<Turn>], max_skew: usize) -> bool {
 /// Ties are broken by the order of `members`. Callers put the youngest pods first, as Kubernetes does, which also lets
 /// a new pod take the top tier of its domain without moving others. The first constraint is balanced first.
 pub(super) fn tiers(members: &[Member<'_>], max_skews: &[i32], highest: u32) -> Vec<Option<u32>> {
-    let problem = Problem::of(members, max_skews);
+    let problem = Problem::new(members, max_skews);
     let standing: Vec<Option<u32>> = members.iter().map(|member| member.tier).collect();
     // Pods that cannot have a value limit which other pods get one, and only a full renumbering computes that limit.
-    let kept = if problem.last.contains(&true) { None } else { fit::keep(&problem, &standing, highest) };
-    kept.map_or_else(|| plan::anew(&problem), |tiers| tiers.into_iter().map(Some).collect())
+    let kept = if problem.last.contains(&true) { None } else { fit::repair(&problem, &standing, highest) };
+    kept.map_or_else(|| plan::renumber(&problem), |tiers| tiers.into_iter().map(Some).collect())
 }

@@ -29,7 +29,7 @@ pub(super) fn node(name: &str, zone: &str) -> NodeFacts {
         drifted: false,
         planned: false,
         keep: None,
-        stood_down: false,
+        paused: false,
     }
 }
 
@@ -43,11 +43,11 @@ pub(super) fn set(name: &str, replicas: i32) -> SetView {
         uid: format!("{name}-set").into(),
         replicas,
         constraints: Vec::new(),
-        stood_down: false,
+        paused: false,
     }
 }
 
-pub(super) fn over(key: &str, max_skew: i32) -> Constraint {
+pub(super) fn spread_constraint(key: &str, max_skew: i32) -> Constraint {
     Constraint { key: key.into(), max_skew, hard: true }
 }
 
@@ -87,7 +87,7 @@ pub(super) struct World {
 
 impl World {
     /// Creates nodes `a1`, `a2`… in zone `a`, and so on.
-    pub(super) fn of(zones: &[(&str, usize)]) -> Self {
+    pub(super) fn with_zones(zones: &[(&str, usize)]) -> Self {
         let names = zones.iter().flat_map(|(zone, count)| (1..=*count).map(move |at| (format!("{zone}{at}"), *zone)));
         Self {
             nodes: names.map(|(name, zone)| (name.clone().into(), node(&name, zone))).collect(),
@@ -122,14 +122,14 @@ impl World {
         self
     }
 
-    pub(super) fn look(&self) -> Pass {
+    pub(super) fn dry_run(&self) -> Pass {
         let Self { nodes, pods, sets, options, now, .. } = self;
         pass(&Input { nodes, pods, sets, options, now: *now })
     }
 
     /// Runs one pass and performs its writes. Returns the names of the written pods.
     pub(super) fn pass(&mut self) -> BTreeSet<String> {
-        let looked = self.look();
+        let looked = self.dry_run();
         let mut written = BTreeSet::new();
         for at in looked.writes {
             let pod = &mut self.pods[at];
@@ -151,7 +151,7 @@ impl World {
 
     /// Runs passes until nothing is left to write. This can take several, because stale values affect ranks until
     /// they are removed.
-    pub(super) fn at_rest(mut self) -> Self {
+    pub(super) fn converged(mut self) -> Self {
         let writes: Vec<_> = (0..8).map(|_| self.pass()).take_while(|written| !written.is_empty()).collect();
         assert!(writes.len() < 8, "writes did not converge: {writes:?}");
         self
@@ -159,7 +159,7 @@ impl World {
 
     /// Binds a new pod and sets its value, as the webhook does.
     pub(super) fn bind(&mut self, set: &str, node: &str) -> usize {
-        let ranking = self.look().ranking;
+        let ranking = self.dry_run().ranking;
         let at = self.run(set, node);
         let set = self.sets.iter().find(|known| &*known.name == set).expect("the ReplicaSet is there");
         let context = ValueContext { nodes: &self.nodes, ranking: &ranking, options: &self.options, now: self.now };
@@ -179,7 +179,7 @@ impl World {
 
     /// Marks all pods as running and ready.
     pub(super) fn ready(&mut self) {
-        for pod in self.pods.iter_mut().filter(|pod| !pod.serves()) {
+        for pod in self.pods.iter_mut().filter(|pod| !pod.is_serving()) {
             pod.phase = PodPhase::Running;
             pod.readiness = Readiness::Ready(Some(self.now));
         }

@@ -5,12 +5,12 @@ use std::cmp::Reverse;
 use belay_core::labels::{HOSTNAME, ZONE};
 use jiff::Timestamp;
 
-use super::code::{self, Code};
+use super::encoding::{self, Encoding};
 use super::nodes::Nodes;
 use super::ranking::Ranking;
-use super::spread::{self, Member, Place};
+use super::spread::{self, Member, NodePosition};
 use super::view::{Constraint, CostPod, LOWEST_PRIORITY, NodeFacts, Options, SetView, SkipReason};
-use super::{BOUND, VICTIM};
+use super::{HELD_POD_COST, MAX_COST_MAGNITUDE};
 use crate::view::cost::CostOwner;
 
 /// The cluster state that values depend on.
@@ -44,30 +44,30 @@ pub enum Withheld {
 
 /// Returns why no pod of a ReplicaSet gets a value, or `None` if they can. `pods` are its pods, in any order.
 pub fn withheld(set: &SetView, pods: &[&CostPod]) -> Option<Withheld> {
-    if set.replicas < 2 && active(pods) < 2 {
+    if set.replicas < 2 && active_count(pods) < 2 {
         return Some(Withheld::SinglePod);
     }
     if set.skip_reason == Some(SkipReason::OptedOut) {
         return Some(Withheld::OptedOut);
     }
-    if set.stood_down {
+    if set.paused {
         return Some(Withheld::StoodDown);
     }
     // The held pod of a Scale handover is deleted first regardless of the other pods' values.
-    let is_victim = |pod: &CostPod| pod.cost_owner == CostOwner::OtherPart(VICTIM);
-    let steers = |pod: &CostPod| !pod.cost_owner.is_open() && pod.cost_owner.effective() < 0 && !is_victim(pod);
+    let is_victim = |pod: &CostPod| pod.cost_owner == CostOwner::Handover(HELD_POD_COST);
+    let steers = |pod: &CostPod| !pod.cost_owner.is_writable() && pod.cost_owner.effective() < 0 && !is_victim(pod);
     let steering = pods.iter().filter(|pod| pod.is_active() && steers(pod));
     let steered = steering.map(|pod| &*pod.name).min().map(|pod| Withheld::Steered { pod: pod.into() });
     steered.or(set.skip_reason.map(|_| Withheld::WasSteered))
 }
 
-fn active(pods: &[&CostPod]) -> usize {
+fn active_count(pods: &[&CostPod]) -> usize {
     pods.iter().filter(|pod| pod.is_active()).count()
 }
 
 /// Returns whether pods are about to be deleted, based on their current values.
 fn is_shrinking(set: &SetView, pods: &[&CostPod]) -> bool {
-    usize::try_from(set.replicas).unwrap_or(0) < active(pods)
+    usize::try_from(set.replicas).unwrap_or(0) < active_count(pods)
 }
 
 /// Returns the desired value of each pod, in the order of `pods`, which must be all pods of the ReplicaSet. `None` means
@@ -79,21 +79,21 @@ fn is_shrinking(set: &SetView, pods: &[&CostPod]) -> bool {
 pub fn desired(set: &SetView, pods: &[&CostPod], context: &ValueContext<'_>) -> Vec<Option<i32>> {
     // A ReplicaSet that is scaling to one pod or none gets no new values either.
     let nothing = set.replicas < 2 || withheld(set, pods).is_some();
-    let (sites, levels) = placed(set, pods, context);
+    let (sites, levels) = place_pods(set, pods, context);
     let mut values: Vec<_> = sites
         .iter()
         .map(|site| match site.place {
             _ if !site.pod.is_active() => site.pod.cost_owner.written(),
-            Some(Place::Ranked(rank)) if site.may_be_steered && !nothing => Some(rank),
+            Some(NodePosition::Ranked(rank)) if site.can_set_cost && !nothing => Some(rank),
             _ => None,
         })
         .collect();
     if !nothing && !levels.is_empty() {
-        spread_out(&sites, &levels, context, &mut values);
+        apply_tiers(&sites, &levels, context, &mut values);
     }
     if is_shrinking(set, pods) {
         for (site, value) in sites.iter().zip(&mut values) {
-            *value = value.or_else(|| site.harmless());
+            *value = value.or_else(|| site.retainable_value());
         }
     }
     values
@@ -117,25 +117,25 @@ struct PlacedPod<'a> {
     /// `None` if the node is unknown, or if the pod gets no value regardless of its node.
     node: Option<&'a NodeFacts>,
     /// The node's position in the ranking. `None` if the pod is unbound.
-    place: Option<Place>,
+    place: Option<NodePosition>,
     /// Whether Belay can write a value on the pod, and Karpenter still counts the pod with any such value.
-    may_be_steered: bool,
+    can_set_cost: bool,
 }
 
 impl<'a> PlacedPod<'a> {
-    fn of(pod: &'a CostPod, may_be_spread: bool, context: &ValueContext<'a>) -> Self {
+    fn new(pod: &'a CostPod, may_be_spread: bool, context: &ValueContext<'a>) -> Self {
         let name = pod.node.as_deref();
-        let place = name.map(|name| context.ranking.rank_of(name).map_or(Place::Unranked, Place::Ranked));
-        let may_have_value = may_be_spread || matches!(place, Some(Place::Ranked(_)));
+        let place = name.map(|name| context.ranking.rank_of(name).map_or(NodePosition::Unranked, NodePosition::Ranked));
+        let may_have_value = may_be_spread || matches!(place, Some(NodePosition::Ranked(_)));
         let node = name.filter(|_| may_have_value).and_then(|name| context.nodes.get(name));
-        let stood_down = node.is_some_and(|node| node.stood_down);
-        let may_be_steered = pod.cost_owner.is_open() && pod.priority >= LOWEST_PRIORITY && !stood_down;
-        Self { pod, node, place, may_be_steered }
+        let stood_down = node.is_some_and(|node| node.paused);
+        let may_be_steered = pod.cost_owner.is_writable() && pod.priority >= LOWEST_PRIORITY && !stood_down;
+        Self { pod, node, place, can_set_cost: may_be_steered }
     }
 
     /// Returns Belay's current value on the pod, if it is safe to keep for now.
-    fn harmless(&self) -> Option<i32> {
-        let is_sound = |value: &i32| self.pod.priority >= LOWEST_PRIORITY && (-BOUND..0).contains(value);
+    fn retainable_value(&self) -> Option<i32> {
+        let is_sound = |value: &i32| self.pod.priority >= LOWEST_PRIORITY && (-MAX_COST_MAGNITUDE..0).contains(value);
         match self.pod.cost_owner {
             CostOwner::Ours(value) if self.pod.is_active() && self.place.is_some() => Some(value).filter(is_sound),
             _ => None,
@@ -148,13 +148,13 @@ impl<'a> PlacedPod<'a> {
 }
 
 /// Returns the pods with their nodes, and the [`effective_constraints`] whose key is set on any of those nodes.
-fn placed<'a, 's>(
+fn place_pods<'a, 's>(
     set: &'s SetView,
     pods: &[&'a CostPod],
     context: &ValueContext<'a>,
 ) -> (Vec<PlacedPod<'a>>, Vec<(&'s str, i32)>) {
-    let mut levels = levels(set, context.options);
-    let sites: Vec<_> = pods.iter().map(|pod| PlacedPod::of(pod, !levels.is_empty(), context)).collect();
+    let mut levels = effective_constraints(set, context.options);
+    let sites: Vec<_> = pods.iter().map(|pod| PlacedPod::new(pod, !levels.is_empty(), context)).collect();
     levels.retain(|(key, _)| sites.iter().any(|site| site.domain(key).is_some()));
     (sites, levels)
 }
@@ -163,7 +163,7 @@ fn placed<'a, 's>(
 ///
 /// A `ScheduleAnyway` constraint is treated as a hard one, unless its key is the hostname. Balancing across nodes would
 /// never empty a node, and the workload permits the imbalance.
-fn levels<'a>(set: &'a SetView, options: &Options) -> Vec<(&'a str, i32)> {
+fn effective_constraints<'a>(set: &'a SetView, options: &Options) -> Vec<(&'a str, i32)> {
     let usable = |constraint: &&Constraint| constraint.hard || *constraint.key != *HOSTNAME;
     let constraints = set.constraints.iter().filter(usable);
     let mut levels: Vec<(&str, i32)> = constraints.map(|constraint| (&*constraint.key, constraint.max_skew)).collect();
@@ -177,11 +177,16 @@ fn levels<'a>(set: &'a SetView, options: &Options) -> Vec<(&'a str, i32)> {
 /// Returns the topology keys over which scale-downs keep a ReplicaSet balanced, in priority order, each with its maximum
 /// skew. `pods` are the ReplicaSet's pods, in any order.
 pub fn spread_over<'a>(set: &'a SetView, pods: &[&CostPod], context: &ValueContext<'_>) -> Vec<(&'a str, i32)> {
-    placed(set, pods, context).1
+    place_pods(set, pods, context).1
 }
 
 /// Adds tiers to `values`.
-fn spread_out(sites: &[PlacedPod<'_>], levels: &[(&str, i32)], context: &ValueContext<'_>, values: &mut [Option<i32>]) {
+fn apply_tiers(
+    sites: &[PlacedPod<'_>],
+    levels: &[(&str, i32)],
+    context: &ValueContext<'_>,
+    values: &mut [Option<i32>],
+) {
     let (options, now) = (context.options, context.now);
     let active = sites.iter().enumerate().filter(|(_, site)| site.pod.is_active());
     // Unbound pods are deleted first regardless of their value.
@@ -193,8 +198,8 @@ fn spread_out(sites: &[PlacedPod<'_>], levels: &[(&str, i32)], context: &ValueCo
         planned.iter().map(|(_, site, _)| levels.iter().map(|(key, _)| site.domain(key)).collect()).collect();
 
     let standing = |site: &PlacedPod<'_>| site.pod.cost_owner.written();
-    let tall = planned.iter().filter(|(_, site, _)| standing(site).is_some_and(code::is_tall)).count();
-    let code = Code::of(largest_domain_size(&domains), tall * 2 > planned.len());
+    let tall = planned.iter().filter(|(_, site, _)| standing(site).is_some_and(encoding::is_tall)).count();
+    let code = Encoding::select(largest_domain_size(&domains), tall * 2 > planned.len());
     let tier = |site: &PlacedPod<'_>| standing(site).and_then(|value| code.tier(value));
     let members: Vec<Member<'_>> = planned
         .iter()
@@ -202,10 +207,10 @@ fn spread_out(sites: &[PlacedPod<'_>], levels: &[(&str, i32)], context: &ValueCo
         .map(|((_, site, place), domains)| Member {
             domains,
             place: *place,
-            low: code.low(place.rank()),
+            low: code.encoded_rank(place.rank()),
             young: site.pod.is_young(options, now),
             tier: tier(site),
-            last: !site.may_be_steered,
+            last: !site.can_set_cost,
         })
         .collect();
     let max_skews: Vec<_> = levels.iter().map(|(_, max_skew)| *max_skew).collect();
@@ -215,9 +220,9 @@ fn spread_out(sites: &[PlacedPod<'_>], levels: &[(&str, i32)], context: &ValueCo
     let down_tiers: Vec<_> = down.iter().map(|(_, site, _)| tier(site)).collect();
     // If tiers follow the deletion order instead of heights, there can be more of them.
     let top = tiers.iter().flatten().copied().max().unwrap_or(0);
-    let code = if top > code.highest() { Code::Tall } else { code };
+    let code = if top > code.highest() { Encoding::Tall } else { code };
     for ((at, site, place), tier) in planned.into_iter().zip(tiers).chain(down.into_iter().zip(down_tiers)) {
-        values[at] = tier.filter(|_| site.may_be_steered).map(|tier| code.encode(tier, place.rank()));
+        values[at] = tier.filter(|_| site.can_set_cost).map(|tier| code.encode(tier, place.rank()));
     }
 }
 

@@ -8,16 +8,16 @@ use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::BOUND;
+use super::MAX_COST_MAGNITUDE;
 use crate::view::cost::CostOwner;
 use crate::view::{NodeView, PodPhase};
 
 /// The maximum number of ranked nodes. More would leave no gaps between the ranks.
-pub const MOST_NODES: usize = 500;
+pub const MAX_RANKED_NODES: usize = 500;
 
 /// The lowest priority at which Karpenter still counts a pod, whatever value Belay gives it:
-/// `1 + value / 2^27 + priority / 2^25 > 0` for every value within ±[`BOUND`].
-pub const LOWEST_PRIORITY: i32 = BOUND / 4 - (1 << 25) + 1;
+/// `1 + value / 2^27 + priority / 2^25 > 0` for every value within ±[`MAX_COST_MAGNITUDE`].
+pub const LOWEST_PRIORITY: i32 = MAX_COST_MAGNITUDE / 4 - (1 << 25) + 1;
 
 /// The deletion cost settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,14 +68,14 @@ pub struct NodeFacts {
     /// Whether the consolidation plan consistently selects the node for removal.
     pub planned: bool,
     /// Why the node should not be emptied, if there is a reason.
-    pub keep: Option<Keep>,
+    pub keep: Option<KeepReason>,
     /// Whether Belay is paused because another controller writes deletion costs on this node.
-    pub stood_down: bool,
+    pub paused: bool,
 }
 
 /// Why a node should not be emptied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Keep {
+pub enum KeepReason {
     /// Annotation `karpenter.sh/do-not-disrupt: "true"`.
     DoNotDisrupt,
     /// Annotation `cluster-autoscaler.kubernetes.io/scale-down-disabled: "true"`.
@@ -190,7 +190,7 @@ pub struct SetView {
     /// The template's topology spread constraints whose selector matches the template's own labels.
     pub constraints: Vec<Constraint>,
     /// Whether Belay is paused because another controller writes deletion costs for this ReplicaSet.
-    pub stood_down: bool,
+    pub paused: bool,
     /// Why the workload gets no values, if it is skipped.
     pub skip_reason: Option<SkipReason>,
 }
@@ -217,7 +217,7 @@ impl CostPod {
     }
 
     /// Returns whether the pod is running and ready. Values order only these pods, because all others are deleted first.
-    pub fn serves(&self) -> bool {
+    pub fn is_serving(&self) -> bool {
         self.is_ready() && self.phase == PodPhase::Running
     }
 
@@ -233,7 +233,7 @@ impl CostPod {
 
     /// Returns whether the pod has not been serving for at least `settle`. Tier assignment ignores such pods.
     pub fn is_down(&self, options: &Options, now: Timestamp) -> bool {
-        if self.serves() {
+        if self.is_serving() {
             return false;
         }
         let since = match self.readiness {

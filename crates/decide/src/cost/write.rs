@@ -36,7 +36,7 @@ pub fn write(known: &KnownPod, desired: Option<i32>, removals: &mut Removals, no
     let desired = BTreeMap::from([(key.clone(), desired.map(|value| value.to_string()))]);
     removals.observe(&known.resource_version);
     let outcome = ownership::reconcile(&record, &present, &desired, removals, now);
-    let changes = outcome.write_of_pod(&record);
+    let changes = outcome.to_patch(&record);
     if changes.is_empty() {
         return None;
     }
@@ -63,7 +63,7 @@ fn conflict(known: &KnownPod, key: &Key) -> Event {
     Event {
         namespace: pod.namespace.to_string(),
         regarding: Reference::pod(&pod.name, &pod.uid),
-        related: Some(Reference::pod_mark(&pod.name, &pod.uid, key)),
+        related: Some(Reference::pod_metadata_key(&pod.name, &pod.uid, key)),
         warning: true,
         reason: "DeletionCostConflict",
         action: "Yield",
@@ -75,7 +75,7 @@ fn conflict(known: &KnownPod, key: &Key) -> Event {
 pub fn bind_annotations(value: i32, managed: Option<&str>) -> BTreeMap<&'static str, String> {
     let mut outcome = Outcome { record: Record::parse(managed), ..Outcome::default() };
     outcome.write(&Key::annotation(COST_ANNOTATION), &value.to_string());
-    let mut write = outcome.write_of_pod(&Record::default());
+    let mut write = outcome.to_patch(&Record::default());
     let value = |name| Some((name, write.remove(&Key::annotation(name))??));
     [COST_ANNOTATION, MANAGED_ANNOTATION].into_iter().filter_map(value).collect()
 }

@@ -7,42 +7,42 @@
 
 use std::time::Duration;
 
-use super::{KURED, recognise};
+use super::{KURED, recognize};
 
 /// Matches kubectl's retry interval.
 const RETRY_AFTER_SECONDS: i32 = 5;
 
 /// A shorter interval is treated as no delay. client-go's rate limit allows two or three requests per second.
-const NO_PAUSE: Duration = Duration::from_secs(1);
+const RAPID_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// More consecutive rapid retries than exponential backoff produces. Karpenter's backoff doubles from 100 ms.
-const IN_A_ROW: u8 = 10;
+const RAPID_RETRY_THRESHOLD: u8 = 10;
 
 /// The count resets after this long without a request, which is well above [`RETRY_AFTER_SECONDS`].
-const GONE: Duration = Duration::from_secs(30);
+const RESET_AFTER: Duration = Duration::from_secs(30);
 
 /// The retry rate of one eviction client for one pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pace {
     /// Uptime at the client's last request.
     pub last: Duration,
-    hasty: u8,
+    rapid_retries: u8,
 }
 
 impl Pace {
     /// Returns the state after another request at uptime `now`.
     pub fn after(before: Option<Self>, now: Duration) -> Self {
         let hasty = before.map_or(0, |before| match now.saturating_sub(before.last) {
-            pause if pause < NO_PAUSE => before.hasty.saturating_add(1),
-            pause if pause < GONE && before.hasty >= IN_A_ROW => before.hasty,
+            pause if pause < RAPID_RETRY_INTERVAL => before.rapid_retries.saturating_add(1),
+            pause if pause < RESET_AFTER && before.rapid_retries >= RAPID_RETRY_THRESHOLD => before.rapid_retries,
             _ => 0,
         });
-        Self { last: now, hasty }
+        Self { last: now, rapid_retries: hasty }
     }
 
     /// Returns the `retryAfterSeconds` to include in a denial for this user.
     pub fn retry_after_seconds(self, user: &str) -> Option<i32> {
-        (self.hasty >= IN_A_ROW || recognise(user) == Some(&KURED)).then_some(RETRY_AFTER_SECONDS)
+        (self.rapid_retries >= RAPID_RETRY_THRESHOLD || recognize(user) == Some(&KURED)).then_some(RETRY_AFTER_SECONDS)
     }
 }
 

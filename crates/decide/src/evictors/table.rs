@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use super::{Evictor, Limit, User};
+use super::{Evictor, RetryLimit, User};
 
-const fn minutes(minutes: u64, setting: Option<&'static str>) -> Limit {
-    Limit::Fixed { limit: Duration::from_mins(minutes), setting }
+const fn minutes(minutes: u64, setting: Option<&'static str>) -> RetryLimit {
+    RetryLimit::Fixed { limit: Duration::from_mins(minutes), setting }
 }
 
 /// Cluster Autoscaler. On GCE it runs alongside the API server as the user `cluster-autoscaler`.
@@ -14,7 +14,7 @@ pub const CLUSTER_AUTOSCALER: Evictor = Evictor {
     users: &[User::Exact("cluster-autoscaler"), User::ServiceAccount("cluster-autoscaler")],
     restarts: false,
     limit: minutes(2, Some("--max-pod-eviction-time")),
-    when_refused: "retries every 10 s, then cancels the scale-down, uncordons the node and tries again minutes later",
+    when_denied: "retries every 10 s, then cancels the scale-down, uncordons the node and tries again minutes later",
     source: "kubernetes-sigs/cluster-autoscaler pkg/config/flags/flags.go, pkg/core/scaledown/actuation/drain.go; \
              users: cloudprovider/*/examples, charts/cluster-autoscaler, kubernetes/kubernetes \
              cluster/addons/rbac/cluster-autoscaler",
@@ -25,8 +25,8 @@ pub const KARPENTER: Evictor = Evictor {
     name: "Karpenter",
     users: &[User::ServiceAccount("karpenter"), User::ServiceAccount("karpenter-sa")],
     restarts: false,
-    limit: Limit::Told("terminationGracePeriod of the NodeClaim, none by default"),
-    when_refused: "retries at most every 10 s; shortly before the NodeClaim's terminationGracePeriod expires, it \
+    limit: RetryLimit::Configurable("terminationGracePeriod of the NodeClaim, none by default"),
+    when_denied: "retries at most every 10 s; shortly before the NodeClaim's terminationGracePeriod expires, it \
                    deletes the pod, which bypasses eviction webhooks",
     source: "kubernetes-sigs/karpenter pkg/controllers/node/termination/terminator/eviction.go; users: \
              aws/karpenter-provider-aws charts/karpenter, Azure/karpenter-provider-azure README.md",
@@ -37,8 +37,8 @@ pub const KUBECTL: Evictor = Evictor {
     name: "kubectl drain",
     users: &[],
     restarts: false,
-    limit: Limit::Told("--timeout, none by default"),
-    when_refused: "prints the denial and retries every 5 s",
+    limit: RetryLimit::Configurable("--timeout, none by default"),
+    when_denied: "prints the denial and retries every 5 s",
     source: "kubernetes/kubectl pkg/cmd/drain/drain.go, pkg/drain/drain.go",
 };
 
@@ -48,7 +48,7 @@ pub const EKS_NODE_GROUP: Evictor = Evictor {
     users: &[User::Exact("eks:node-manager")],
     restarts: false,
     limit: minutes(15, None),
-    when_refused: "retries, then fails the update with PodEvictionFailure; a forced update deletes the pods, and \
+    when_denied: "retries, then fails the update with PodEvictionFailure; a forced update deletes the pods, and \
                    deleting a node group proceeds after 5 min",
     source: "Amazon EKS user guide, managed-node-update-behavior and delete-managed-node-group; user: AWS Knowledge \
              Center, eks-managed-node-group-update",
@@ -60,7 +60,7 @@ pub const AKS_UPGRADE: Evictor = Evictor {
     users: &[],
     restarts: false,
     limit: minutes(30, Some("drainTimeoutInMinutes of the node pool")),
-    when_refused: "retries, then fails the upgrade and handles the node according to undrainableNodeBehavior",
+    when_denied: "retries, then fails the upgrade and handles the node according to undrainableNodeBehavior",
     source: "Azure REST API, AgentPoolUpgradeSettings.drainTimeoutInMinutes; Azure/AKS#4306",
 };
 
@@ -70,7 +70,7 @@ pub const GKE_UPGRADE: Evictor = Evictor {
     users: &[],
     restarts: false,
     limit: minutes(60, None),
-    when_refused: "retries, then forcibly removes the pod",
+    when_denied: "retries, then forcibly removes the pod",
     source: "googleforgames/agones site, controlling-disruption; strimzi/drain-cleaner#58",
 };
 
@@ -79,7 +79,7 @@ pub const AWS_NODE_TERMINATION_HANDLER: Evictor = Evictor {
     users: &[User::ServiceAccount("aws-node-termination-handler")],
     restarts: false,
     limit: minutes(2, Some("--node-termination-grace-period")),
-    when_refused: "retries every 5 s, then gives up; a Spot instance always terminates 2 min after its interruption \
+    when_denied: "retries every 5 s, then gives up; a Spot instance always terminates 2 min after its interruption \
                    notice",
     source: "aws/aws-node-termination-handler pkg/config/config.go, pkg/node/node.go; user: \
              config/helm/aws-node-termination-handler",
@@ -89,8 +89,8 @@ pub const DESCHEDULER: Evictor = Evictor {
     name: "descheduler",
     users: &[User::ServiceAccount("descheduler"), User::ServiceAccount("descheduler-sa")],
     restarts: false,
-    limit: Limit::Once,
-    when_refused: "counts the eviction as failed and checks the pod again in its next cycle",
+    limit: RetryLimit::Once,
+    when_denied: "counts the eviction as failed and checks the pod again in its next cycle",
     source: "kubernetes-sigs/descheduler pkg/descheduler/evictions/evictions.go; users: kubernetes/base/rbac.yaml, \
              charts/descheduler",
 };
@@ -100,8 +100,8 @@ pub const KURED: Evictor = Evictor {
     name: "kured",
     users: &[User::ServiceAccount("kured")],
     restarts: false,
-    limit: Limit::Told("--drain-timeout, none by default"),
-    when_refused: "retries immediately (since 1.22), so Belay tells it to wait 5 s; after its timeout, it reboots \
+    limit: RetryLimit::Configurable("--drain-timeout, none by default"),
+    when_denied: "retries immediately (since 1.22), so Belay tells it to wait 5 s; after its timeout, it reboots \
                    the node only if --force-reboot is set",
     source: "kubereboot/kured cmd/kured/main.go; user: kured-rbac.yaml",
 };
@@ -111,8 +111,8 @@ pub const CLUSTER_API: Evictor = Evictor {
     name: "Cluster API",
     users: &[],
     restarts: false,
-    limit: Limit::Told("nodeDrainTimeoutSeconds of the Machine, none by default"),
-    when_refused: "reports the denial in the Machine's conditions and retries; after its timeout, it deletes the \
+    limit: RetryLimit::Configurable("nodeDrainTimeoutSeconds of the Machine, none by default"),
+    when_denied: "reports the denial in the Machine's conditions and retries; after its timeout, it deletes the \
                    machine with the pod still on it",
     source: "kubernetes-sigs/cluster-api core/reconcilers/machine/drain; util/kubeconfig/kubeconfig.go",
 };
@@ -121,8 +121,8 @@ pub const CAST_AI: Evictor = Evictor {
     name: "CAST AI Evictor",
     users: &[User::ServiceAccount("castai-evictor")],
     restarts: false,
-    limit: Limit::Unknown,
-    when_refused: "tries the node again in a later cycle",
+    limit: RetryLimit::Unknown,
+    when_denied: "tries the node again in a later cycle",
     source: "docs.cast.ai/docs/evictor; user: castai/helm-charts charts/castai-evictor",
 };
 
@@ -146,8 +146,8 @@ pub(super) const KNOWN: &[Evictor] = &[
             name: "machine-config-controller",
         }],
         restarts: false,
-        limit: Limit::Unlimited,
-        when_refused: "retries in attempts of 90 s each, reports a failed drain after 1 h and keeps retrying",
+        limit: RetryLimit::Unlimited,
+        when_denied: "retries in attempts of 90 s each, reports a failed drain after 1 h and keeps retrying",
         source: "openshift/machine-config-operator pkg/controller/drain/drain_controller.go; user: \
                  manifests/machineconfigcontroller/sa.yaml",
     },
@@ -155,8 +155,8 @@ pub(super) const KNOWN: &[Evictor] = &[
         name: "medik8s Node Maintenance Operator",
         users: &[User::ServiceAccount("node-maintenance-operator-controller-manager")],
         restarts: false,
-        limit: Limit::Unlimited,
-        when_refused: "retries in attempts of 30 s each",
+        limit: RetryLimit::Unlimited,
+        when_denied: "retries in attempts of 30 s each",
         source: "medik8s/node-maintenance-operator internal/controller/nodemaintenance_controller.go; user: \
                  config/default, config/rbac/service_account.yaml",
     },
@@ -164,8 +164,8 @@ pub(super) const KNOWN: &[Evictor] = &[
         name: "Rancher System Upgrade Controller",
         users: &[User::ServiceAccountIn { namespace: "system-upgrade", name: "system-upgrade" }],
         restarts: false,
-        limit: Limit::Told("drain.timeout of the Plan, and the deadline of its Jobs"),
-        when_refused: "runs kubectl drain in a Job, which retries every 5 s",
+        limit: RetryLimit::Configurable("drain.timeout of the Plan, and the deadline of its Jobs"),
+        when_denied: "runs kubectl drain in a Job, which retries every 5 s",
         source: "rancher/system-upgrade-controller pkg/upgrade/job/job.go; user: \
                  manifests/system-upgrade-controller.yaml",
     },
@@ -173,8 +173,8 @@ pub(super) const KNOWN: &[Evictor] = &[
         name: "Vertical Pod Autoscaler updater",
         users: &[User::ServiceAccount("vpa-updater"), User::ServiceAccount("vertical-pod-autoscaler-updater")],
         restarts: true,
-        limit: Limit::Once,
-        when_refused: "logs the denial and checks the pod again in its next loop",
+        limit: RetryLimit::Once,
+        when_denied: "logs the denial and checks the pod again in its next loop",
         source: "kubernetes/autoscaler vertical-pod-autoscaler/pkg/updater; users: deploy/vpa-rbac.yaml, \
                  charts/vertical-pod-autoscaler",
     },
@@ -182,19 +182,19 @@ pub(super) const KNOWN: &[Evictor] = &[
         name: "Argo Rollouts",
         users: &[User::ServiceAccount("argo-rollouts")],
         restarts: true,
-        limit: Limit::Unlimited,
-        when_refused: "retries when it next reconciles the Rollout",
+        limit: RetryLimit::Unlimited,
+        when_denied: "retries when it next reconciles the Rollout",
         source: "argoproj/argo-rollouts rollout/restart.go; user: manifests/base/argo-rollouts-sa.yaml",
     },
     Evictor {
         name: "draino",
         users: &[User::ServiceAccount("draino")],
         restarts: false,
-        limit: Limit::Fixed {
+        limit: RetryLimit::Fixed {
             limit: Duration::from_secs(8 * 60 + 30),
             setting: Some("--max-grace-period and --eviction-headroom"),
         },
-        when_refused: "retries every 5 s, then marks the drain as failed",
+        when_denied: "retries every 5 s, then marks the drain as failed",
         source: "planetlabs/draino internal/kubernetes/drainer.go; user: manifest.yml",
     },
 ];

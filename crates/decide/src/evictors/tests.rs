@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn a_user_is_recognised_by_what_manifests_charts_and_clouds_call_it() {
+fn known_user_names_are_recognized() {
     for (username, expected) in [
         ("cluster-autoscaler", "Cluster Autoscaler"),
         ("system:serviceaccount:kube-system:cluster-autoscaler", "Cluster Autoscaler"),
@@ -25,12 +25,12 @@ fn a_user_is_recognised_by_what_manifests_charts_and_clouds_call_it() {
         ("system:serviceaccount:system-upgrade:system-upgrade", "Rancher System Upgrade Controller"),
         ("system:serviceaccount:kube-system:draino", "draino"),
     ] {
-        assert_eq!(recognise(username).map(|evictor| evictor.name), Some(expected), "{username}");
+        assert_eq!(recognize(username).map(|evictor| evictor.name), Some(expected), "{username}");
     }
 }
 
 #[test]
-fn nobody_is_recognised_by_a_name_that_only_looks_alike() {
+fn similar_user_names_are_not_recognized() {
     for username in [
         "",
         "karpenter",
@@ -47,12 +47,12 @@ fn nobody_is_recognised_by_a_name_that_only_looks_alike() {
         "system:serviceaccount:elsewhere:machine-config-controller",
         "system:serviceaccount:elsewhere:controller-manager",
     ] {
-        assert_eq!(recognise(username), None, "{username}");
+        assert_eq!(recognize(username), None, "{username}");
     }
 }
 
 #[test]
-fn the_limits_are_those_of_the_sources() {
+fn limits_match_upstream_defaults() {
     for (evictor, minutes) in [
         (CLUSTER_AUTOSCALER, Some(2)),
         (AWS_NODE_TERMINATION_HANDLER, Some(2)),
@@ -72,7 +72,7 @@ fn the_limits_are_those_of_the_sources() {
 }
 
 #[test]
-fn an_evictor_gives_up_only_before_a_longer_wait_than_its_own() {
+fn client_gives_up_only_if_wait_exceeds_its_limit() {
     let two_minutes = Duration::from_mins(2);
     assert!(CLUSTER_AUTOSCALER.gives_up_before(two_minutes + Duration::from_secs(1)));
     assert!(!CLUSTER_AUTOSCALER.gives_up_before(two_minutes));
@@ -81,21 +81,21 @@ fn an_evictor_gives_up_only_before_a_longer_wait_than_its_own() {
 }
 
 #[test]
-fn patience_is_told_in_words() {
-    assert_eq!(CLUSTER_AUTOSCALER.patience(), "waits up to 2 min (--max-pod-eviction-time)");
-    assert_eq!(EKS_NODE_GROUP.patience(), "waits up to 15 min");
-    assert_eq!(GKE_UPGRADE.patience(), "waits up to 1 h");
-    assert_eq!(DESCHEDULER.patience(), "tries once per cycle and does not wait");
-    assert_eq!(KUBECTL.patience(), "waits indefinitely unless a timeout is set (--timeout, none by default)");
-    assert_eq!(in_words(Duration::from_secs(510)), "8 min 30 s");
-    assert_eq!(in_words(Duration::from_secs(45)), "45 s");
-    assert_eq!(in_words(Duration::from_mins(90)), "1 h 30 min");
+fn timeouts_are_described_in_words() {
+    assert_eq!(CLUSTER_AUTOSCALER.describe_timeout(), "waits up to 2 min (--max-pod-eviction-time)");
+    assert_eq!(EKS_NODE_GROUP.describe_timeout(), "waits up to 15 min");
+    assert_eq!(GKE_UPGRADE.describe_timeout(), "waits up to 1 h");
+    assert_eq!(DESCHEDULER.describe_timeout(), "tries once per cycle and does not wait");
+    assert_eq!(KUBECTL.describe_timeout(), "waits indefinitely unless a timeout is set (--timeout, none by default)");
+    assert_eq!(format_duration(Duration::from_secs(510)), "8 min 30 s");
+    assert_eq!(format_duration(Duration::from_secs(45)), "45 s");
+    assert_eq!(format_duration(Duration::from_mins(90)), "1 h 30 min");
 }
 
 #[test]
-fn every_evictor_has_a_name_of_its_own_a_reaction_and_a_source_and_users_do_not_overlap() {
+fn table_entries_are_complete_and_unique() {
     for (at, evictor) in known().iter().enumerate() {
-        assert!(!evictor.when_refused.is_empty() && !evictor.source.is_empty(), "{}", evictor.name);
+        assert!(!evictor.when_denied.is_empty() && !evictor.source.is_empty(), "{}", evictor.name);
         for other in &known()[at + 1..] {
             assert_ne!(evictor.name, other.name);
             assert!(evictor.users.iter().all(|user| !other.users.contains(user)), "{}", other.name);

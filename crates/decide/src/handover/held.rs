@@ -57,7 +57,7 @@ impl Held {
     }
 
     /// Builds the denial for a Scale handover.
-    pub fn awaiting_stand_in(
+    pub fn awaiting_surge_pod(
         workload: &Workload<'_>,
         victim: &PodView,
         awaited: &Awaited<'_>,
@@ -66,9 +66,12 @@ impl Held {
     ) -> Self {
         let is_write_rejected = matches!(
             awaited,
-            Awaited::Rolling(Replacement::Refused(_)) | Awaited::StandIn { replacement: Replacement::Refused(_), .. }
+            Awaited::Rolling(Replacement::Refused(_)) | Awaited::SurgePod { replacement: Replacement::Refused(_), .. }
         );
         let (reason, description) = (awaited.reason(), awaited.describe(workload));
-        Self { is_write_rejected, ..Self::with_message(victim, reason, description, awaited.comes_at(), deadline, now) }
+        Self {
+            is_write_rejected,
+            ..Self::with_message(victim, reason, description, awaited.available_at(), deadline, now)
+        }
     }
 }

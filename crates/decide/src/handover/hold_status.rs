@@ -14,8 +14,8 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::leaving;
 use super::plan::{Input, Plan};
+use super::proactive;
 use crate::action::{Action, Event, Reference};
 use crate::drain;
 use crate::policy::Trigger;
@@ -24,10 +24,10 @@ use crate::view::{DeploymentView, PodView};
 
 /// How long a released hold waits for its workload to become fully available before it is completed anyway. The held
 /// pod is gone by then, and recovery is up to the Deployment.
-const RELEASED_WITHOUT_SUCCESSOR: SignedDuration = SignedDuration::from_mins(10);
+const RECOVERY_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 
 /// Updates an open hold's status if it changed. Emits a Warning Event when the handover becomes blocked.
-pub(super) fn note_awaited(deployment: &DeploymentView, hold: &HoldView, status: HoldStatus) -> Vec<Action> {
+pub(super) fn update_waiting_status(deployment: &DeploymentView, hold: &HoldView, status: HoldStatus) -> Vec<Action> {
     if status == hold.status {
         return Vec::new();
     }
@@ -60,7 +60,7 @@ pub(super) fn held_event(deployment: &DeploymentView, hold: &HoldView) -> Vec<Ac
 /// Returns whether an open hold is abandoned: its drain is over, and no ongoing node removal triggered it.
 pub(super) fn is_abandoned(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> bool {
     let is_urgent =
-        hold.spec.trigger == HoldTrigger::NodeRemoval && leaving::would_begin_on(input, &hold.spec.victim_node);
+        hold.spec.trigger == HoldTrigger::NodeRemoval && proactive::is_triggered_by_node(input, &hold.spec.victim_node);
     !is_urgent && !drain::is_unrequested(hold) && is_drain_over(input, hold, plan)
 }
 
@@ -97,7 +97,7 @@ pub(super) fn release(hold: &HoldView, outcome: Outcome, message: String, now: T
 
 /// Completes a released hold whose pod was not evicted, once its drain is over. While the node is still being removed,
 /// the hold remains released, which prevents another proactive handover until the removal has been canceled.
-pub(super) fn complete_if_victim_stayed(
+pub(super) fn complete_if_not_evicted(
     input: &Input<'_>,
     hold: &HoldView,
     victim: &PodView,
@@ -106,8 +106,8 @@ pub(super) fn complete_if_victim_stayed(
     if victim.terminating {
         return Vec::new();
     }
-    let has_stayed =
-        !leaving::would_begin_on(input, &hold.spec.victim_node) || hold.status.node_removal_canceled_at.is_some();
+    let has_stayed = !proactive::is_triggered_by_node(input, &hold.spec.victim_node)
+        || hold.status.node_removal_canceled_at.is_some();
     let starts_on_node_removal =
         input.protection.is_some_and(|protection| protection.settings.trigger == Trigger::OnNodeRemoval);
     let mut status = hold.status.clone();
@@ -138,7 +138,7 @@ pub(super) fn with_remark(status: &HoldStatus, remark: &str) -> HoldStatus {
 /// Completes a hold whose pod is gone, once the workload is fully available or `RECOVERY_TIMEOUT` has passed.
 pub(super) fn complete(hold: &HoldView, whole: bool, plan: &mut Plan, now: Timestamp) -> Vec<Action> {
     let since = hold.status.released_at;
-    let give_up = since.map_or(now, |at| at.saturating_add(RELEASED_WITHOUT_SUCCESSOR).unwrap_or(Timestamp::MAX));
+    let give_up = since.map_or(now, |at| at.saturating_add(RECOVERY_TIMEOUT).unwrap_or(Timestamp::MAX));
     if !whole && now < give_up {
         plan.wake(give_up);
         return Vec::new();
@@ -149,7 +149,12 @@ pub(super) fn complete(hold: &HoldView, whole: bool, plan: &mut Plan, now: Times
 
 /// Deletes a completed hold after the history TTL. The hold is kept while its pod's drain continues, because it records
 /// the release.
-pub(super) fn completed(input: &Input<'_>, hold: &HoldView, victim: Option<&PodView>, plan: &mut Plan) -> Vec<Action> {
+pub(super) fn delete_after_ttl(
+    input: &Input<'_>,
+    hold: &HoldView,
+    victim: Option<&PodView>,
+    plan: &mut Plan,
+) -> Vec<Action> {
     let since = hold.status.completed_at.unwrap_or(hold.spec.deadline);
     let until = since.saturating_add(input.rules.history_ttl).unwrap_or(Timestamp::MAX);
     if victim.is_some() && !is_drain_over(input, hold, plan) {

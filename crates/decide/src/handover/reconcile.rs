@@ -5,18 +5,18 @@
 //! The next reconcile observes the result.
 
 use super::plan::{Input, Plan};
-use super::{leaving, restart, revisions, scale};
+use super::{proactive, restart, revisions, scale};
 use crate::action::Action;
 use crate::policy::Mode;
 
 /// Decides what to write for one workload.
 pub fn reconcile(input: &Input<'_>) -> Plan {
     let mut plan = Plan::default();
-    let with_node_deadlines = leaving::with_node_deadlines(input);
+    let with_node_deadlines = proactive::with_node_deadlines(input);
     let holds = with_node_deadlines.iter().map(|(hold, victim)| (&**hold, *victim)).collect();
     let before = input;
     let input = &Input { holds, ..input.clone() };
-    if leaving::start_proactive_handovers(input, &mut plan).is_break() {
+    if proactive::start_proactive_handovers(input, &mut plan).is_break() {
         return plan;
     }
     let mut holds = input.holds.clone();
@@ -26,14 +26,14 @@ pub fn reconcile(input: &Input<'_>) -> Plan {
             scale::reconcile(input, workload, &protection.settings, &holds, &mut plan);
         }
         // Clean up any leftover surge first, so that the holds no longer refer to it.
-        _ if scale::withdraw(input, &holds, &mut plan) => {}
+        _ if scale::end_leftover_surges(input, &holds, &mut plan) => {}
         _ => restart::reconcile(input, holds, &mut plan),
     }
     if let Some(workload) = input.workload {
-        scale::keep_copy(workload, &mut plan);
+        scale::sync_surge_copy(workload, &mut plan);
         revisions::prune(input, workload, &mut plan);
     }
-    leaving::note_deadlines(input, before, &mut plan);
+    proactive::persist_deadlines(input, before, &mut plan);
     if let Some(manager) = input.protection.and_then(|protection| protection.settings.field_manager.as_ref()) {
         plan.sequences.iter_mut().flatten().for_each(|action| set_field_manager(action, manager));
     }

@@ -17,13 +17,13 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::hold_status::{
-    abandon, complete, complete_if_victim_stayed, completed, event, held_event, is_abandoned,
-    note_awaited, release, with_node_removal_canceled,
+    abandon, complete, complete_if_not_evicted, delete_after_ttl, event, held_event, is_abandoned, release,
+    update_waiting_status, with_node_removal_canceled,
 };
 use super::plan::{Input, Plan};
-use super::scale::object_of;
+use super::scale::workload_object_ref;
 use super::situation::Replacement;
-use super::{Situation, Workload, leaving, revisions, situation};
+use super::{Situation, Workload, proactive, revisions, situation};
 use crate::action::Action;
 use crate::answer::Held;
 use crate::policy::{self, OnFailure, Protection, Settings};
@@ -40,16 +40,17 @@ pub(super) fn reconcile(input: &Input<'_>, holds: Vec<(&HoldView, Option<&PodVie
     let mut template_changed = false;
     for (hold, victim) in holds {
         let sequence = if hold.status.phase.is_released() {
-            revisions::withdraw(input, hold, victim, plan).unwrap_or_else(|| ended(input, hold, victim, plan))
+            revisions::roll_back_if_stuck(input, hold, victim, plan)
+                .unwrap_or_else(|| reconcile_released(input, hold, victim, plan))
         } else {
-            open(input, hold, victim, template_changed, plan)
+            reconcile_open(input, hold, victim, template_changed, plan)
         };
         template_changed |= sequence.iter().any(|action| matches!(action, Action::PatchTemplate { .. }));
         plan.add(sequence);
     }
 }
 
-fn open(
+fn reconcile_open(
     input: &Input<'_>,
     hold: &HoldView,
     victim: Option<&PodView>,
@@ -82,7 +83,7 @@ fn open(
         return expired(input, workload, hold, &why);
     }
     let is_blocked = matches!(&situation, Situation::Rolling(replacement) if replacement.obstacle().is_some());
-    if (is_blocked || situation.is_at_rest()) && is_abandoned(input, hold, plan) {
+    if (is_blocked || situation.is_newest_revision()) && is_abandoned(input, hold, plan) {
         return abandon(hold, now);
     }
     plan.wake(hold.spec.deadline);
@@ -93,7 +94,7 @@ fn open(
     let record = deployment
         .record_for(hold)
         .filter(|record| !record.rolled_back && (record.second_try || hold.status.reverted_at.is_none()));
-    let reverted = situation.is_at_rest() && was_reverted(deployment, hold, record);
+    let reverted = situation.is_newest_revision() && was_reverted(deployment, hold, record);
     if reverted && (hold.status.reverted_at.is_some() || record.is_some_and(|record| record.second_try)) {
         let why = "the pod template was reverted twice; check whether a GitOps tool removes belay.dev/restart";
         return release(hold, Outcome::Reverted, why.to_owned(), now);
@@ -111,7 +112,7 @@ fn open(
         restarted_at: hold.status.restarted_at.or(record.map(|record| record.restarted_at)),
         ..hold.status.waiting(told.reason, told.awaited, told.is_write_rejected, now)
     };
-    note_awaited(deployment, hold, status)
+    update_waiting_status(deployment, hold, status)
 }
 
 /// Returns whether a restart was made or attempted, given that the held pod's revision is the newest again.
@@ -155,7 +156,9 @@ fn restart(
 ) -> Vec<Action> {
     let (name, victim, now) = (&deployment.name, &hold.spec.victim_name, input.now);
     let (reason, message) = match input.refused {
-        Some(why) => ("RestartRefused", format!("cannot restart Deployment {name} to replace the pod (retrying): {why}")),
+        Some(why) => {
+            ("RestartRefused", format!("cannot restart Deployment {name} to replace the pod (retrying): {why}"))
+        }
         None => ("Restarting", format!("restarting Deployment {name} to replace pod {victim}")),
     };
     let status = HoldStatus {
@@ -182,7 +185,10 @@ fn restart(
         );
         event(hold, deployment, true, "RestartRenewed", "Restart", note)
     } else {
-        let note = format!("Restarting Deployment {name} to replace pod {victim} on node {} before it is evicted", hold.spec.victim_node);
+        let note = format!(
+            "Restarting Deployment {name} to replace pod {victim} on node {} before it is evicted",
+            hold.spec.victim_node
+        );
         event(hold, deployment, false, "HandoverStarted", "Restart", note)
     };
     // Update the hold even if its status is unchanged. The resourceVersion precondition prevents a second restart by a
@@ -190,9 +196,9 @@ fn restart(
     let mut steps = vec![Action::UpdateHold { hold: hold.object(), status }];
     steps.extend(held_event(deployment, hold));
     steps.push(Action::PatchTemplate {
-        deployment: object_of(deployment),
+        deployment: workload_object_ref(deployment),
         slot: Some(record.to.clone()),
-        records: handover::with(&deployment.records, record),
+        records: handover::with_record(&deployment.records, record),
         field_manager: protection.settings.field_manager.clone(),
     });
     steps.push(told);
@@ -222,15 +228,18 @@ fn expired(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView, why: &st
 }
 
 /// Completes a released hold when its pod is gone and the workload is fully available, or when its drain is over.
-fn ended(input: &Input<'_>, hold: &HoldView, victim: Option<&PodView>, plan: &mut Plan) -> Vec<Action> {
-    let came_back = leaving::landed_on_victim_node(input, hold);
+fn reconcile_released(input: &Input<'_>, hold: &HoldView, victim: Option<&PodView>, plan: &mut Plan) -> Vec<Action> {
+    let came_back = proactive::landed_on_victim_node(input, hold);
     match (hold.status.phase, victim) {
-        _ if came_back && !leaving::would_begin_on(input, &hold.spec.victim_node) => {
-            vec![Action::UpdateHold { hold: hold.object(), status: with_node_removal_canceled(&hold.status, input.now) }]
+        _ if came_back && !proactive::is_triggered_by_node(input, &hold.spec.victim_node) => {
+            vec![Action::UpdateHold {
+                hold: hold.object(),
+                status: with_node_removal_canceled(&hold.status, input.now),
+            }]
         }
         (Phase::Completed, _) if came_back => Vec::new(),
-        (Phase::Completed, _) => completed(input, hold, victim, plan),
-        (_, Some(victim)) => complete_if_victim_stayed(input, hold, victim, plan),
+        (Phase::Completed, _) => delete_after_ttl(input, hold, victim, plan),
+        (_, Some(victim)) => complete_if_not_evicted(input, hold, victim, plan),
         (_, None) => {
             let whole = input.workload.is_none_or(|workload| is_fully_available(workload, input.now, plan));
             complete(hold, whole, plan, input.now)

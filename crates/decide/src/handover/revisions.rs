@@ -12,7 +12,7 @@
 use super::Workload;
 use super::hold_status::{event, is_drain_over, with_remark};
 use super::plan::{Input, Plan};
-use super::scale::object_of;
+use super::scale::workload_object_ref;
 use super::situation::{self, Replacement};
 use crate::action::Action;
 use crate::view::handover::HandoverRecord;
@@ -46,7 +46,7 @@ pub(super) fn roll_back(
     Some(vec![
         Action::UpdateHold { hold: hold.object(), status },
         Action::PatchTemplate {
-            deployment: object_of(deployment),
+            deployment: workload_object_ref(deployment),
             slot: record.from.clone(),
             records,
             field_manager: input.protection.and_then(|protection| protection.settings.field_manager.clone()),
@@ -57,7 +57,7 @@ pub(super) fn roll_back(
 
 /// Rolls back a finished handover whose replacement pod cannot start, regardless of the policy. The old ReplicaSet
 /// keeps recreating the pod that uses the capacity, quota or volume, so the rollout would never complete.
-pub(super) fn withdraw(
+pub(super) fn roll_back_if_stuck(
     input: &Input<'_>,
     hold: &HoldView,
     victim: Option<&PodView>,
@@ -81,8 +81,10 @@ pub(super) fn withdraw(
     if workload.node_removals.get(hold.spec.victim_node.as_str()).is_some_and(|leaving| leaving.until().is_some()) {
         return None;
     }
-    let replacement =
-        situation::nearest(workload, workload.newest_pods().map(|pod| situation::replacement_state(pod, true, 0)));
+    let replacement = situation::most_advanced(
+        workload,
+        workload.newest_pods().map(|pod| situation::replacement_state(pod, true, 0)),
+    );
     let why = replacement.obstacle()?;
     // The replacement is scheduled, and gets the volume as soon as the held pod is evicted.
     if matches!(replacement, Replacement::AwaitsVolume(..)) && victim.is_some() && !is_drain_over(input, hold, plan) {
@@ -107,8 +109,10 @@ pub(super) fn prune(input: &Input<'_>, workload: &Workload<'_>, plan: &mut Plan)
         set.replicas == 0 && !workload.pods.iter().any(|pod| pod.replica_set.as_ref() == Some(&set.uid) && counts(pod))
     };
     let is_superseded = |set: &ReplicaSetView| {
-        let mut twins =
-            workload.replica_sets.iter().filter(|other| other.release == set.release && other.slot != set.slot);
+        let mut twins = workload
+            .replica_sets
+            .iter()
+            .filter(|other| other.template_fingerprint == set.template_fingerprint && other.slot != set.slot);
         set.revision < deployment.revision && twins.any(|twin| twin.revision > set.revision)
     };
     let mut sets: Vec<_> = workload.replica_sets.iter().filter(|set| is_superseded(set) && is_empty(set)).collect();

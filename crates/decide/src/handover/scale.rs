@@ -25,8 +25,8 @@ mod step;
 mod tests;
 mod victim_costs;
 
-pub use capacity::{Awaited, awaited, is_let_go};
-pub(super) use ending::{keep_copy, withdraw};
+pub use capacity::{Awaited, awaited, is_released_by_surge};
+pub(super) use ending::{end_leftover_surges, sync_surge_copy};
 pub use leftover::leftover;
-pub(super) use scale_target::object_of;
+pub(super) use scale_target::workload_object_ref;
 pub(super) use step::reconcile;

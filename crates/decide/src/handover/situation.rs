@@ -69,7 +69,7 @@ pub enum Situation<'a> {
 
 impl Situation<'_> {
     /// Returns whether the held pod belongs to the newest revision, in which case no rollout replaces it.
-    pub fn is_at_rest(&self) -> bool {
+    pub fn is_newest_revision(&self) -> bool {
         matches!(self, Self::Steady | Self::Settling)
     }
 }
@@ -161,7 +161,7 @@ pub fn situation<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) 
     };
     if victim.replica_set.as_deref() != Some(&*newest.uid) {
         let lacking = others.iter().map(|pod| replacement_state(pod, stays(pod), min_ready));
-        return Situation::Rolling(nearest(workload, lacking));
+        return Situation::Rolling(most_advanced(workload, lacking));
     }
     // The held pod would count as updated if its ReplicaSet were the newest, so the newest does not exist yet.
     if deployment.status.updated == 0 {
@@ -173,7 +173,7 @@ pub fn situation<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) 
 }
 
 /// Returns the candidate that is closest to being available, refined with any known blocker.
-pub(super) fn nearest<'a>(
+pub(super) fn most_advanced<'a>(
     workload: &Workload<'a>,
     candidates: impl Iterator<Item = Replacement<'a>>,
 ) -> Replacement<'a> {

@@ -4,7 +4,7 @@ mod cases;
 mod drains;
 mod properties;
 
-use cases::{holds, let_through, released, released_hold};
+use cases::{allowed_cases, holds, released, released_hold};
 
 use jiff::SignedDuration;
 
@@ -31,12 +31,12 @@ struct Case {
     uid: Option<&'static str>,
     dry_run: bool,
     evictor: &'static str,
-    memory: Option<Memory>,
+    memory: Option<LocalHoldState>,
     uptime: u64,
 }
 
 impl Case {
-    fn of(scene: Scene) -> Self {
+    fn new(scene: Scene) -> Self {
         Self {
             scene,
             rules: Rules {
@@ -64,10 +64,10 @@ impl Case {
     }
 
     /// Sets the first request to `seconds` ago, by both the wall clock and the uptime.
-    fn asked_ago(self, seconds: u64) -> Self {
+    fn requested_ago(self, seconds: u64) -> Self {
         self.with(|case| {
             case.uptime = 1000 + seconds;
-            case.memory = Some(Memory {
+            case.memory = Some(LocalHoldState {
                 first: Moment {
                     wall: case.scene.now - Duration::from_secs(seconds),
                     uptime: Duration::from_secs(1000),
@@ -102,7 +102,7 @@ impl Case {
                 workload: Some(&workload),
                 protection: self.scene.protection.as_ref(),
                 hold: self.scene.holds.first(),
-                mistake: None,
+                opt_in_error: None,
                 controller_is_stopped: self.controller_is_stopped,
             },
             self.memory.as_ref(),
@@ -112,16 +112,16 @@ impl Case {
 }
 
 #[test]
-fn a_stopped_controller_keeps_a_hold_from_beginning_and_ends_none() {
-    let stopped = |scene| Case { controller_is_stopped: true, ..Case::of(scene) }.decide();
+fn stopped_controller_prevents_new_holds_only() {
+    let stopped = |scene| Case { controller_is_stopped: true, ..Case::new(scene) }.decide();
     assert_eq!(stopped(Scene::quiet()), Decision::allow(Allowed::NoController));
     assert!(Allowed::NoController.warning().is_some_and(|warning| warning.contains("scaled to zero")));
     assert!(stopped(Scene::starting()).answer.held().is_some_and(|held| held.message.ends_with("scaled to zero")));
 }
 
 #[test]
-fn lets_through_without_a_trace_what_needs_no_protection() {
-    for (name, case, reason) in let_through() {
+fn unprotected_pods_are_allowed_without_storing_state() {
+    for (name, case, reason) in allowed_cases() {
         let decision = case.decide();
         assert_eq!(decision.answer.reason(), reason, "{name}");
         assert!(matches!(decision.answer, Answer::Allow(_)), "{name}");
@@ -130,11 +130,11 @@ fn lets_through_without_a_trace_what_needs_no_protection() {
 }
 
 #[test]
-fn a_victim_is_held_no_longer_than_its_node_lasts() {
+fn deadline_is_capped_by_node_notice_period() {
     let on_spot = |since, notice: Option<i64>| {
         let notice = notice.map(SignedDuration::from_secs);
         let node = NodeRemoval { by: "AWS".into(), since, soft: false, notice, deadline: None, only_cordoned: false };
-        Case::of(Scene::quiet()).with(|case| case.node = Some(node)).decide()
+        Case::new(Scene::quiet()).with(|case| case.node = Some(node)).decide()
     };
     let deadline = |decision: Decision| decision.record.map(|hold| hold.deadline);
     assert_eq!(deadline(on_spot(after(-30), Some(90))), Some(after(60)), "counted from when the signal was seen");
@@ -145,7 +145,7 @@ fn a_victim_is_held_no_longer_than_its_node_lasts() {
 }
 
 #[test]
-fn programs_that_restart_pods_pass_unless_the_platform_wants_them_held() {
+fn restarters_are_allowed_unless_configured_otherwise() {
     for (evictor, passes) in [
         ("system:serviceaccount:kube-system:vpa-updater", true),
         ("system:serviceaccount:argo-rollouts:argo-rollouts", true),
@@ -153,7 +153,7 @@ fn programs_that_restart_pods_pass_unless_the_platform_wants_them_held() {
         ("system:serviceaccount:kube-system:descheduler", false),
         ("alice", false),
     ] {
-        let case = Case::of(Scene::quiet()).with(|case| case.evictor = evictor);
+        let case = Case::new(Scene::quiet()).with(|case| case.evictor = evictor);
         assert_eq!(case.decide().answer == Answer::Allow(Allowed::IgnoredEvictor), passes, "{evictor}");
         let strict = case.with(|case| case.rules.ignore_restarters = false);
         assert!(strict.decide().answer.held().is_some(), "{evictor}");
@@ -182,7 +182,7 @@ fn releases_for_the_rest_of_the_drain() {
 }
 
 #[test]
-fn holds_and_says_what_is_awaited() {
+fn denial_reports_what_hold_waits_for() {
     for (name, case, reason, awaited) in holds() {
         let decision = case.decide();
         let Answer::Hold(held) = decision.answer else {
@@ -197,7 +197,7 @@ fn holds_and_says_what_is_awaited() {
 }
 
 #[test]
-fn a_drainer_reads_who_is_awaited_and_until_when() {
+fn denial_includes_replacement_name_and_deadline() {
     let scene = Scene::ready_for(12).with(|scene| {
         scene.deployment.min_ready_seconds = 30;
         scene.holds[0].spec.requested_at = after(-290);
@@ -206,7 +206,7 @@ fn a_drainer_reads_who_is_awaited_and_until_when() {
         scene.victim().name = "web-7d9f8c5b6d-x2x4v".into();
         scene.replacement().name = "web-58c6f7d9b8-q9m2k".into();
     });
-    let decision = Case::of(scene).decide();
+    let decision = Case::new(scene).decide();
     assert_eq!(
         decision.answer.held().expect("it is held").message,
         "belay: holding web-7d9f8c5b6d-x2x4v: replacement pod web-58c6f7d9b8-q9m2k is not available yet \
@@ -215,9 +215,9 @@ fn a_drainer_reads_who_is_awaited_and_until_when() {
 }
 
 #[test]
-fn the_client_waits_inside_its_call_only_when_the_release_is_near() {
+fn retry_after_is_set_only_when_release_is_near() {
     let ready = |seconds: i64, bend: fn(&mut Scene)| {
-        Case::of(Scene::ready_for(seconds).with(|scene| scene.deployment.min_ready_seconds = 30).with(bend))
+        Case::new(Scene::ready_for(seconds).with(|scene| scene.deployment.min_ready_seconds = 30).with(bend))
     };
     let table = [
         ("three seconds are near", ready(27, |_| ()), Some(1)),
@@ -238,24 +238,24 @@ fn the_client_waits_inside_its_call_only_when_the_release_is_near() {
 
 #[test]
 fn a_first_hold_is_remembered_and_recorded() {
-    let decision = Case::of(Scene::quiet()).with(|case| case.uptime = 77).decide();
+    let decision = Case::new(Scene::quiet()).with(|case| case.uptime = 77).decide();
     let first = Moment { wall: after(0), uptime: Duration::from_secs(77) };
     assert_eq!(
         decision.memory,
-        Some(Memory { first, limit: Duration::from_mins(10), released: false, last: Duration::from_secs(77) })
+        Some(LocalHoldState { first, limit: Duration::from_mins(10), released: false, last: Duration::from_secs(77) })
     );
     assert_eq!(decision.record, Some(hold(VICTIM, OLD).spec));
 }
 
 #[test]
-fn what_is_recorded_is_not_recorded_again() {
-    let decision = Case::of(Scene::asked()).asked_ago(5).decide();
+fn existing_hold_is_not_recorded_again() {
+    let decision = Case::new(Scene::requested()).requested_ago(5).decide();
     assert!(decision.answer.held().is_some());
     assert_eq!(decision.record, None);
 }
 
 #[test]
-fn the_earliest_word_bounds_a_hold() {
+fn earliest_known_deadline_applies() {
     let at = |seconds: i64| (after(seconds), after(seconds + 600));
     // The time of the first request according to the hold, the record on the Deployment and this replica's memory.
     let table = [
@@ -280,9 +280,9 @@ fn the_earliest_word_bounds_a_hold() {
             let (requested_at, deadline) = at(seconds);
             scene.deployment.records.push(HandoverRecord { requested_at, deadline, ..record() });
         }
-        let mut case = Case::of(scene);
+        let mut case = Case::new(scene);
         if let Some(seconds) = remembered {
-            case = case.asked_ago(i64::unsigned_abs(seconds));
+            case = case.requested_ago(i64::unsigned_abs(seconds));
         }
         let decision = case.decide();
         assert_eq!(decision.answer.held().expect(name).deadline, deadline, "{name}");
@@ -293,12 +293,12 @@ fn the_earliest_word_bounds_a_hold() {
 }
 
 #[test]
-fn a_hold_without_a_durable_word_ends_after_the_grace() {
-    let aged = |seconds: u64, scene: Scene| Case::of(scene).asked_ago(seconds);
+fn unrecorded_hold_ends_after_grace_period() {
+    let aged = |seconds: u64, scene: Scene| Case::new(scene).requested_ago(seconds);
     let table = [
         ("held within the grace period", aged(29, Scene::quiet()), "AwaitingRestart"),
         ("allowed after the grace period", aged(30, Scene::quiet()), "NotRecorded"),
-        ("a hold that is seen bounds it instead", aged(30, Scene::asked()), "AwaitingRestart"),
+        ("a hold that is seen bounds it instead", aged(30, Scene::requested()), "AwaitingRestart"),
         (
             "the record on the Deployment bounds it as well",
             aged(30, Scene::starting().with(|scene| scene.holds.clear())),
@@ -317,7 +317,7 @@ fn a_hold_without_a_durable_word_ends_after_the_grace() {
         ),
         (
             "the hold of another pod with the same name is ignored",
-            aged(30, Scene::asked().with(|scene| scene.holds[0].spec.victim_uid = "another-uid".into())),
+            aged(30, Scene::requested().with(|scene| scene.holds[0].spec.victim_uid = "another-uid".into())),
             "NotRecorded",
         ),
     ];
@@ -327,18 +327,18 @@ fn a_hold_without_a_durable_word_ends_after_the_grace() {
 }
 
 #[test]
-fn the_release_of_another_pod_of_that_name_releases_nobody_else() {
+fn release_does_not_apply_to_new_pod_with_same_name() {
     let mut other = released_hold(Phase::Released);
     other.spec.victim_uid = "another-uid".into();
-    let decision = Case::of(Scene::quiet().with(|scene| scene.holds = vec![other])).decide();
+    let decision = Case::new(Scene::quiet().with(|scene| scene.holds = vec![other])).decide();
     assert_eq!(decision.answer.reason(), "AwaitingRestart");
     assert!(decision.record.is_some(), "this pod's hold is not recorded yet");
 }
 
 #[test]
-fn a_rollback_of_our_own_is_not_called_somebody_elses() {
+fn own_rollback_is_not_treated_as_revert() {
     let record = HandoverRecord { second_try: true, rolled_back: true, ..record() };
-    let decision = Case::of(Scene::reverted().with(|scene| scene.deployment.records = vec![record])).decide();
+    let decision = Case::new(Scene::reverted().with(|scene| scene.deployment.records = vec![record])).decide();
     assert_eq!(decision.answer.reason(), "AwaitingRestart");
 }
 
@@ -347,14 +347,14 @@ fn every_replica_names_the_same_replacement() {
     let mut scene = Scene::ready_for(10);
     let second = PodView { name: "web-58c6-a".into(), uid: "second".into(), ..scene.replacement().clone() };
     scene.pods.push(second);
-    let one = Case::of(scene.clone()).decide();
+    let one = Case::new(scene.clone()).decide();
     scene.pods[1..].reverse();
-    assert_eq!(Case::of(scene).decide(), one);
+    assert_eq!(Case::new(scene).decide(), one);
 }
 
 #[test]
-fn a_dry_run_says_what_a_real_eviction_would_meet_and_leaves_no_trace() {
-    let cases = let_through().into_iter().chain(released()).map(|(name, case, _)| (name, case));
+fn dry_run_reports_real_response_and_stores_nothing() {
+    let cases = allowed_cases().into_iter().chain(released()).map(|(name, case, _)| (name, case));
     for (name, case) in cases.chain(holds().into_iter().map(|(name, case, ..)| (name, case))) {
         let wet = case.decide();
         let dry = case.with(|case| case.dry_run = true).decide();
@@ -373,8 +373,8 @@ fn a_dry_run_says_what_a_real_eviction_would_meet_and_leaves_no_trace() {
 }
 
 #[test]
-fn a_warning_says_what_a_person_should_know() {
-    let held = Case::of(Scene::quiet()).decide().answer;
+fn warnings_explain_dry_runs_and_unprotected_evictions() {
+    let held = Case::new(Scene::quiet()).decide().answer;
     let rehearsed = |allowed| Allowed::DryRun(Box::new(Answer::Allow(allowed)));
     let table = [
         (
@@ -398,9 +398,7 @@ fn a_warning_says_what_a_person_should_know() {
         ),
         (
             Allowed::Unsupported(Unsupported::ZeroReplicas),
-            Some(
-                "belay: not protected (ZeroReplicas): the Deployment has zero replicas; there is no pod to protect",
-            ),
+            Some("belay: not protected (ZeroReplicas): the Deployment has zero replicas; there is no pod to protect"),
         ),
         (
             Allowed::DeadlinePassed,
@@ -425,11 +423,11 @@ fn a_warning_says_what_a_person_should_know() {
 }
 
 #[test]
-fn the_pod_that_stands_in_must_be_of_the_newest_revision() {
+fn replacement_must_belong_to_newest_revision() {
     // A pod of the held pod's revision on another node, left over from a scale-down.
     let scene = Scene::rolling().with(|scene| {
         scene.pods.push(PodView { uid: "sibling".into(), ..crate::testing::pod("web-7d9f-z", OLD, "node-2") });
     });
-    assert_eq!(Case::of(scene).decide().answer.reason(), "ReplacementNotCreated");
+    assert_eq!(Case::new(scene).decide().answer.reason(), "ReplacementNotCreated");
     assert_ne!(OLD, NEW);
 }

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::{PRIORITY, RESPONDER};
 
 /// Maximum number of responders of a pod (`pkg/apis/core/validation/validation.go`, `MaxPodEvictionResponders`).
-const MOST: usize = 10;
+const MAX_RESPONDERS: usize = 10;
 
 /// Returns the patch operation for a pod with this `spec.evictionResponders` and `spec.schedulingGroup`.
 ///
@@ -28,7 +28,7 @@ pub fn entry(responders: Option<&Value>, scheduling_group: Option<&Value>) -> Op
         None | Some(Value::Null) => Some(AddOperation { path, value: json!([ours]) }),
         Some(Value::Array(others)) => {
             let is_there = others.iter().any(|other| other["name"] == *RESPONDER);
-            (!is_there && others.len() < MOST)
+            (!is_there && others.len() < MAX_RESPONDERS)
                 .then(|| AddOperation { path: path.with_trailing_token("-"), value: ours })
         }
         // The API server rejects such a pod anyway.

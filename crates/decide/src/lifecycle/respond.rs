@@ -18,7 +18,7 @@ use crate::view::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, Ph
 
 /// Minimum interval between reports: "responders should avoid heartbeats more frequent than 20 seconds"
 /// (`k8s.io/api/lifecycle/v1alpha1`, `ResponderStatus`). Completion is reported immediately.
-const LEAST_PAUSE: SignedDuration = SignedDuration::from_secs(20);
+const MIN_REPORT_INTERVAL: SignedDuration = SignedDuration::from_secs(20);
 
 /// Interval between unchanged reports. It is a tenth of the 20 minutes after which the next responder is activated, so
 /// several attempts remain after a leader change or an API server outage. It is also shorter than any `abandonAfter`
@@ -26,7 +26,7 @@ const LEAST_PAUSE: SignedDuration = SignedDuration::from_secs(20);
 const HEARTBEAT: SignedDuration = SignedDuration::from_mins(2);
 
 /// How long after activation to wait for an unknown pod. A pod exists before its Eviction, but the pod watch can lag.
-const UNSEEN: SignedDuration = SignedDuration::from_secs(10);
+const UNKNOWN_POD_GRACE: SignedDuration = SignedDuration::from_secs(10);
 
 /// The message for a hold that the controller has not processed yet.
 const RECORDED: &str = "created an EvictionHold; waiting for the Belay controller to process it";
@@ -41,10 +41,10 @@ const REQUEUE_AFTER: SignedDuration = SignedDuration::from_secs(1);
 /// How long to retry creating a hold before reporting completion. Nothing is reported until the hold is observed, which
 /// normally takes moments, so requesters would otherwise never get a useful status. The last responder still calls the
 /// webhook, which can deny the eviction without a write.
-const UNRECORDED: SignedDuration = SignedDuration::from_secs(30);
+const CREATE_HOLD_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
 
 /// Maximum length of a report's message, in characters (`k8s.io/api/lifecycle/v1alpha1`, `ResponderStatus`).
-const LONGEST_MESSAGE: usize = 4000;
+const MAX_MESSAGE_LENGTH: usize = 4000;
 
 /// The decision that the webhook would make for the pod's eviction now.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,7 +63,7 @@ pub struct Input<'a> {
     /// Whether the handover of the pod's workload has started ([`crate::handover::has_begun`]).
     pub begun: bool,
     /// The eviction decision for the pod, if the previous plan set [`Plan::needs_answer`].
-    pub asked: Option<&'a EvictionAnswer>,
+    pub decision: Option<&'a EvictionAnswer>,
     pub now: Timestamp,
 }
 
@@ -73,7 +73,7 @@ pub struct Plan {
     /// Independent action sequences. Each is executed in order and stops at the first failure.
     pub sequences: Vec<Vec<Action>>,
     /// The actions to execute if creating the hold fails. Empty until `CREATE_HOLD_TIMEOUT` has passed.
-    pub otherwise: Vec<Action>,
+    pub fallback: Vec<Action>,
     /// When to reconcile again if nothing changes or fails first.
     pub wake_at: Option<Timestamp>,
     /// Whether the caller must call again with [`Input::decision`] set.
@@ -108,7 +108,7 @@ pub fn respond(input: &Input<'_>) -> Plan {
         report(eviction, told, hold.spec.deadline, input.now, &mut plan);
         return plan;
     }
-    let Some(asked) = input.asked else {
+    let Some(asked) = input.decision else {
         plan.needs_answer = true;
         return plan;
     };
@@ -122,14 +122,14 @@ pub fn respond(input: &Input<'_>) -> Plan {
                 let earlier = earlier.map(|hold| Action::DeleteHold { hold: hold.object() });
                 plan.sequences.push(earlier.into_iter().chain([Action::CreateHold { namespace, spec }]).collect());
                 if input.now >= unrecorded_at(eviction, of_pod()) {
-                    plan.otherwise = vec![completion(eviction, NOT_RECORDED, input.now)];
+                    plan.fallback = vec![completion(eviction, NOT_RECORDED, input.now)];
                 }
                 // The hold is reported once the watch delivers it. Requeuing sooner would not observe it any earlier.
-                plan.wake(UNRECORDED, input.now);
+                plan.wake(CREATE_HOLD_TIMEOUT, input.now);
             }
             None => report(eviction, &held.awaited, held.deadline, input.now, &mut plan),
         },
-        Answer::Allow(Allowed::UnknownPod | Allowed::NotSynced) if may_come(eviction, input.now) => {
+        Answer::Allow(Allowed::UnknownPod | Allowed::NotSynced) if is_within_unknown_pod_grace(eviction, input.now) => {
             plan.wake(REQUEUE_AFTER, input.now);
         }
         Answer::Allow(reason) => {
@@ -140,19 +140,19 @@ pub fn respond(input: &Input<'_>) -> Plan {
     plan
 }
 
-fn may_come(eviction: &EvictionView, now: Timestamp) -> bool {
-    eviction.reported.started.is_some_and(|since| now.duration_since(since) < UNSEEN)
+fn is_within_unknown_pod_grace(eviction: &EvictionView, now: Timestamp) -> bool {
+    eviction.reported.started.is_some_and(|since| now.duration_since(since) < UNKNOWN_POD_GRACE)
 }
 
 /// Reports progress if it changed or a heartbeat is due.
 fn report(eviction: &EvictionView, message: &str, deadline: Timestamp, now: Timestamp, plan: &mut Plan) {
     let reported = &eviction.reported;
-    let message = shortened(message);
+    let message = truncate_message(message);
     // The API server rejects an expected completion time in the past.
     let expected = Some(whole_seconds(deadline)).filter(|at| *at > now).or(reported.expected);
     let is_news = message != reported.message || expected != reported.expected;
     let due = reported.heartbeat.map_or(now, |last| {
-        last.saturating_add(if is_news { LEAST_PAUSE } else { HEARTBEAT }).unwrap_or(Timestamp::MAX)
+        last.saturating_add(if is_news { MIN_REPORT_INTERVAL } else { HEARTBEAT }).unwrap_or(Timestamp::MAX)
     });
     if due > now {
         plan.wake(SignedDuration::ZERO, due);
@@ -170,7 +170,7 @@ fn complete(eviction: &EvictionView, message: &str, now: Timestamp, plan: &mut P
 
 fn completion(eviction: &EvictionView, message: &str, now: Timestamp) -> Action {
     let completed = Some(not_before(now, [eviction.reported.started, eviction.reported.heartbeat]));
-    let report = Report { completed, message: shortened(message), ..Report::default() };
+    let report = Report { completed, message: truncate_message(message), ..Report::default() };
     Action::Respond { eviction: eviction.object.clone(), report }
 }
 
@@ -180,7 +180,7 @@ fn unrecorded_at<'a>(eviction: &EvictionView, holds: impl Iterator<Item = &'a Ho
     let released = holds.filter_map(|hold| hold.status.released_at);
     let last = [reported.started, reported.heartbeat].into_iter().flatten().chain(released).max();
     // The API server never serves an active responder without a start time.
-    last.map_or(Timestamp::MAX, |last| last.saturating_add(UNRECORDED).unwrap_or(Timestamp::MAX))
+    last.map_or(Timestamp::MAX, |last| last.saturating_add(CREATE_HOLD_TIMEOUT).unwrap_or(Timestamp::MAX))
 }
 
 /// Returns the outcome of the last hold, or the reason why the pod is not held.
@@ -214,7 +214,7 @@ fn refresh_last_request<'a>(input: &Input<'_>, holds: impl Iterator<Item = &'a H
         if since < HEARTBEAT {
             plan.wake(HEARTBEAT, last);
         } else {
-            plan.sequences.push(vec![Action::NoteRequest { hold: hold.object(), at: whole_seconds(input.now) }]);
+            plan.sequences.push(vec![Action::RecordRequest { hold: hold.object(), at: whole_seconds(input.now) }]);
             plan.wake(HEARTBEAT, input.now);
         }
     }
@@ -269,6 +269,6 @@ fn whole_seconds(at: Timestamp) -> Timestamp {
     Timestamp::from_second(at.as_second()).unwrap_or(at)
 }
 
-fn shortened(message: &str) -> String {
-    message.chars().take(LONGEST_MESSAGE).collect()
+fn truncate_message(message: &str) -> String {
+    message.chars().take(MAX_MESSAGE_LENGTH).collect()
 }

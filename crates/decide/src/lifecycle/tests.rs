@@ -5,7 +5,7 @@ mod entries;
 use jiff::{SignedDuration, Timestamp};
 
 use super::respond::{EvictionAnswer, Input, Plan};
-use super::{EvictionView, Reported, State, has_begun, respond, withdrawn};
+use super::{EvictionView, ResponderStatus, State, has_begun, respond, withdrawn};
 use crate::action::Action;
 use crate::answer::{Allowed, Answer, Held};
 use crate::policy::Unsupported;
@@ -27,7 +27,7 @@ fn active() -> EvictionView {
         pod_uid: format!("{VICTIM}-uid"),
         requesters: "acme.io/upgrade".into(),
         state: Some(State::Active),
-        reported: Reported { started: Some(START), ..Reported::default() },
+        reported: ResponderStatus { started: Some(START), ..ResponderStatus::default() },
         failed: false,
         evicted: false,
     }
@@ -43,7 +43,7 @@ fn reported(seconds: i64, message: &str) -> EvictionView {
 }
 
 /// Returns the pod's active hold.
-fn taken_up(message: &str) -> HoldView {
+fn active_hold(message: &str) -> HoldView {
     let mut hold = hold(VICTIM, OLD);
     hold.spec.trigger = HoldTrigger::EvictionRequest;
     hold.status.phase = Phase::Active;
@@ -52,7 +52,7 @@ fn taken_up(message: &str) -> HoldView {
 }
 
 fn released(outcome: Outcome) -> HoldView {
-    let hold = taken_up("");
+    let hold = active_hold("");
     HoldView { status: hold.status.released(outcome, "replacement web-58c6-y is available".into(), after(30)), ..hold }
 }
 
@@ -69,13 +69,13 @@ fn held() -> EvictionAnswer {
     EvictionAnswer { answer, record: Some(hold(VICTIM, OLD).spec) }
 }
 
-fn look(eviction: &EvictionView, holds: &[&HoldView], asked: Option<&EvictionAnswer>, now: Timestamp) -> Plan {
-    respond(&Input { eviction, holds, begun: false, asked, now })
+fn run_responder(eviction: &EvictionView, holds: &[&HoldView], asked: Option<&EvictionAnswer>, now: Timestamp) -> Plan {
+    respond(&Input { eviction, holds, begun: false, decision: asked, now })
 }
 
 /// Formats a plan with one line per action.
 fn words(plan: &Plan) -> Vec<Vec<String>> {
-    crate::testing::in_words(&crate::handover::Plan { sequences: plan.sequences.clone(), ..Default::default() })
+    crate::testing::describe_plan(&crate::handover::Plan { sequences: plan.sequences.clone(), ..Default::default() })
 }
 
 /// Returns the report in the plan's only sequence.
@@ -93,16 +93,16 @@ fn report(plan: &Plan) -> &crate::action::Report {
 }
 
 #[test]
-fn a_turn_begins_with_the_hold_that_the_webhook_would_have_made_and_a_first_report() {
-    assert!(look(&active(), &[], None, after(1)).needs_answer, "the pod must be evaluated first");
-    let plan = look(&active(), &[], Some(&held()), after(1));
+fn activation_creates_hold_and_then_reports() {
+    assert!(run_responder(&active(), &[], None, after(1)).needs_answer, "the pod must be evaluated first");
+    let plan = run_responder(&active(), &[], Some(&held()), after(1));
     assert_eq!(words(&plan), [[format!("{VICTIM}: hold, EvictionRequest")]]);
     assert_eq!(plan.wake_at, Some(after(31)), "the hold is reported once it is observed");
     let Action::CreateHold { namespace, spec } = &plan.sequences[0][0] else { panic!("{plan:?}") };
     let as_recorded = HoldSpec { trigger: HoldTrigger::EvictionRequest, ..hold(VICTIM, OLD).spec };
     assert_eq!((&**namespace, spec), ("shop", &as_recorded));
-    let made = HoldView { status: crate::view::hold::HoldStatus::default(), ..taken_up("") };
-    let plan = look(&active(), &[&made], None, after(1));
+    let made = HoldView { status: crate::view::hold::HoldStatus::default(), ..active_hold("") };
+    let plan = run_responder(&active(), &[&made], None, after(1));
     let report = report(&plan);
     assert_eq!(report.message, "created an EvictionHold; waiting for the Belay controller to process it");
     assert_eq!((report.heartbeat, report.expected, report.completed), (Some(after(1)), Some(after(600)), None));
@@ -110,9 +110,9 @@ fn a_turn_begins_with_the_hold_that_the_webhook_would_have_made_and_a_first_repo
 }
 
 #[test]
-fn a_hold_that_cannot_be_made_ends_the_turn_thirty_seconds_after_what_was_last_told() {
+fn completes_if_hold_cannot_be_created_for_30_seconds() {
     let retaken =
-        HoldView { spec: HoldSpec { reason: HoldReason::Busy, ..taken_up("").spec }, ..released(Outcome::Expired) };
+        HoldView { spec: HoldSpec { reason: HoldReason::Busy, ..active_hold("").spec }, ..released(Outcome::Expired) };
     let table = [
         ("since activation", active(), None, 29, false),
         ("since activation", active(), None, 30, true),
@@ -123,9 +123,9 @@ fn a_hold_that_cannot_be_made_ends_the_turn_thirty_seconds_after_what_was_last_t
     ];
     for (name, eviction, hold, now, ends) in table {
         let holds: Vec<&HoldView> = hold.into_iter().collect();
-        let plan = look(&eviction, &holds, Some(&held()), after(now));
+        let plan = run_responder(&eviction, &holds, Some(&held()), after(now));
         assert_eq!(words(&plan), [[format!("{VICTIM}: hold, EvictionRequest")]], "{name}: it is tried first");
-        let completed = match plan.otherwise.as_slice() {
+        let completed = match plan.fallback.as_slice() {
             [Action::Respond { report, .. }] => report.completed,
             _ => None,
         };
@@ -134,8 +134,8 @@ fn a_hold_that_cannot_be_made_ends_the_turn_thirty_seconds_after_what_was_last_t
 }
 
 #[test]
-fn progress_is_what_the_hold_says_told_at_once_but_never_within_twenty_seconds() {
-    let hold = taken_up("replacement web-58c6-y is starting");
+fn progress_is_reported_at_most_every_20_seconds() {
+    let hold = active_hold("replacement web-58c6-y is starting");
     let table = [
         ("nothing reported yet", active(), 3, Some(3), 123),
         ("changed, too soon", reported(3, "restarting"), 22, None, 23),
@@ -144,7 +144,7 @@ fn progress_is_what_the_hold_says_told_at_once_but_never_within_twenty_seconds()
         ("the same, in time", reported(3, "replacement web-58c6-y is starting"), 123, Some(123), 243),
     ];
     for (name, eviction, now, heartbeat, wake) in table {
-        let plan = look(&eviction, &[&hold], None, after(now));
+        let plan = run_responder(&eviction, &[&hold], None, after(now));
         assert!(!plan.needs_answer, "{name}");
         assert_eq!(plan.wake_at, Some(after(wake)), "{name}");
         match heartbeat {
@@ -159,21 +159,21 @@ fn progress_is_what_the_hold_says_told_at_once_but_never_within_twenty_seconds()
 }
 
 #[test]
-fn a_hold_that_nobody_has_taken_up_is_no_news() {
-    let mut pending = taken_up("");
+fn pending_hold_keeps_last_message() {
+    let mut pending = active_hold("");
     pending.status.phase = Phase::Pending;
-    let plan = look(&reported(1, "Deployment web is about to be restarted"), &[&pending], None, after(60));
+    let plan = run_responder(&reported(1, "Deployment web is about to be restarted"), &[&pending], None, after(60));
     assert_eq!((plan.sequences.len(), plan.wake_at), (0, Some(after(121))));
 }
 
 #[test]
-fn completion_is_told_at_once_when_the_hold_is_released_and_says_how_it_ended() {
+fn release_reports_completion_with_outcome() {
     let asked = EvictionAnswer { answer: Answer::Allow(Allowed::Released), record: None };
     for outcome in [Outcome::HandedOver, Outcome::Expired, Outcome::NotNeeded, Outcome::JobEnded] {
         let hold = released(outcome);
         let eviction = reported(29, "replacement web-58c6-y is starting");
-        assert!(look(&eviction, &[&hold], None, after(30)).needs_answer, "another hold may be due after it");
-        let plan = look(&eviction, &[&hold], Some(&asked), after(30));
+        assert!(run_responder(&eviction, &[&hold], None, after(30)).needs_answer, "another hold may be due after it");
+        let plan = run_responder(&eviction, &[&hold], Some(&asked), after(30));
         let report = report(&plan);
         assert_eq!((report.completed, report.heartbeat, report.expected), (Some(after(30)), None, None));
         assert_eq!(report.message, format!("{}: replacement web-58c6-y is available", outcome.as_str()));
@@ -181,7 +181,7 @@ fn completion_is_told_at_once_when_the_hold_is_released_and_says_how_it_ended() 
 }
 
 #[test]
-fn what_is_not_held_is_completed_with_the_reason() {
+fn unheld_pod_completes_with_reason() {
     let table = [
         (Allowed::NotProtected, "NotProtected: Belay is not holding this pod"),
         (Allowed::IgnoredEvictor, "IgnoredEvictor: Belay is not holding this pod"),
@@ -192,25 +192,29 @@ fn what_is_not_held_is_completed_with_the_reason() {
         ),
     ];
     for (reason, message) in table {
-        let plan =
-            look(&active(), &[], Some(&EvictionAnswer { answer: Answer::Allow(reason), record: None }), after(1));
+        let plan = run_responder(
+            &active(),
+            &[],
+            Some(&EvictionAnswer { answer: Answer::Allow(reason), record: None }),
+            after(1),
+        );
         assert_eq!((report(&plan).completed, &*report(&plan).message), (Some(after(1)), message));
     }
 }
 
 #[test]
-fn a_pod_that_is_not_seen_yet_is_waited_for_a_moment() {
+fn waits_briefly_for_unknown_pod() {
     for reason in [Allowed::UnknownPod, Allowed::NotSynced] {
         let asked = EvictionAnswer { answer: Answer::Allow(reason), record: None };
-        let plan = look(&active(), &[], Some(&asked), after(9));
+        let plan = run_responder(&active(), &[], Some(&asked), after(9));
         assert_eq!((plan.sequences.len(), plan.wake_at), (0, Some(after(10))));
-        assert!(report(&look(&active(), &[], Some(&asked), after(10))).completed.is_some());
+        assert!(report(&run_responder(&active(), &[], Some(&asked), after(10))).completed.is_some());
     }
 }
 
 #[test]
-fn nothing_is_reported_but_in_ones_own_turn() {
-    let hold = taken_up("replacement web-58c6-y is starting");
+fn reports_only_while_active() {
+    let hold = active_hold("replacement web-58c6-y is starting");
     let bent = |bend: fn(&mut EvictionView)| {
         let mut eviction = active();
         bend(&mut eviction);
@@ -227,71 +231,71 @@ fn nothing_is_reported_but_in_ones_own_turn() {
         ("evicted", bent(|eviction| eviction.evicted = true)),
     ];
     for (name, eviction) in table {
-        assert_eq!(look(&eviction, &[&hold], None, after(900)), Plan::default(), "{name}");
-        assert_eq!(look(&eviction, &[], None, after(900)), Plan::default(), "{name}");
+        assert_eq!(run_responder(&eviction, &[&hold], None, after(900)), Plan::default(), "{name}");
+        assert_eq!(run_responder(&eviction, &[], None, after(900)), Plan::default(), "{name}");
     }
 }
 
 #[test]
-fn times_are_whole_seconds_and_never_before_what_was_reported() {
+fn reported_times_are_whole_seconds_and_monotonic() {
     let behind = after(-5) + SignedDuration::from_millis(700);
     let mut eviction = active();
-    let hold = taken_up("starting");
-    let plan = look(&eviction, &[&hold], None, behind);
+    let hold = active_hold("starting");
+    let plan = run_responder(&eviction, &[&hold], None, behind);
     assert_eq!(report(&plan).heartbeat, Some(START), "the evictionrequest-controller's clock is ahead");
     eviction.reported.heartbeat = Some(after(3));
     let asked = EvictionAnswer { answer: Answer::Allow(Allowed::NotProtected), record: None };
-    let plan = look(&eviction, &[], Some(&asked), after(2) + SignedDuration::from_millis(700));
+    let plan = run_responder(&eviction, &[], Some(&asked), after(2) + SignedDuration::from_millis(700));
     assert_eq!(report(&plan).completed, Some(after(3)));
     let mut late = hold;
     late.spec.deadline = after(10) + SignedDuration::from_millis(300);
-    let plan = look(&active(), &[&late], None, after(1) + SignedDuration::from_millis(900));
+    let plan = run_responder(&active(), &[&late], None, after(1) + SignedDuration::from_millis(900));
     assert_eq!((report(&plan).heartbeat, report(&plan).expected), (Some(after(1)), Some(after(10))));
-    let plan = look(&active(), &[&late], None, after(11));
+    let plan = run_responder(&active(), &[&late], None, after(11));
     assert_eq!(report(&plan).expected, None, "the API server rejects an expected time in the past");
 }
 
 #[test]
-fn a_message_is_no_longer_than_the_api_server_takes() {
-    let hold = taken_up(&"ä".repeat(5000));
-    let plan = look(&active(), &[&hold], None, after(1));
+fn message_is_truncated_to_api_limit() {
+    let hold = active_hold(&"ä".repeat(5000));
+    let plan = run_responder(&active(), &[&hold], None, after(1));
     assert_eq!(report(&plan).message.chars().count(), 4000);
-    let plan = look(&reported(1, &report(&plan).message.clone()), &[&hold], None, after(30));
+    let plan = run_responder(&reported(1, &report(&plan).message.clone()), &[&hold], None, after(30));
     assert_eq!(plan.sequences.len(), 0, "a truncated message is not a change");
 }
 
 #[test]
-fn a_busy_pod_is_asked_about_each_time_since_its_hold_waits_for_that() {
-    let mut busy = taken_up("the pod is not busy; waiting for the client to retry the eviction");
+fn busy_pod_is_evaluated_on_every_reconcile() {
+    let mut busy = active_hold("the pod is not busy; waiting for the client to retry the eviction");
     busy.spec.reason = HoldReason::Busy;
-    assert!(look(&active(), &[&busy], None, after(1)).needs_answer);
+    assert!(run_responder(&active(), &[&busy], None, after(1)).needs_answer);
     let mut still = held();
     still.record = None;
-    let plan = look(&active(), &[&busy], Some(&still), after(1));
+    let plan = run_responder(&active(), &[&busy], Some(&still), after(1));
     assert_eq!(report(&plan).message, "Deployment web is about to be restarted to replace it");
     let idle = EvictionAnswer { answer: Answer::Allow(Allowed::Idle), record: None };
-    let plan = look(&reported(1, "Runner w is busy"), &[&busy], Some(&idle), after(2));
+    let plan = run_responder(&reported(1, "Runner w is busy"), &[&busy], Some(&idle), after(2));
     assert_eq!(
         (report(&plan).completed, &*report(&plan).message),
         (Some(after(2)), "Idle: Belay is not holding this pod")
     );
-    let handover = taken_up("replacement web-58c6-y is starting");
+    let handover = active_hold("replacement web-58c6-y is starting");
     for holds in [[&busy, &handover], [&handover, &busy]] {
-        let plan = look(&active(), &holds, None, after(1));
+        let plan = run_responder(&active(), &holds, None, after(1));
         assert_eq!(report(&plan).message, "replacement web-58c6-y is starting");
     }
     let mut other = handover.clone();
     other.spec.victim_uid = "another".into();
-    assert!(look(&active(), &[&other], None, after(1)).needs_answer, "the hold of another pod of that name");
+    assert!(run_responder(&active(), &[&other], None, after(1)).needs_answer, "the hold of another pod of that name");
 }
 
 #[test]
-fn a_handover_is_kept_asked_for_as_long_as_its_eviction_stands() {
+fn last_request_is_refreshed_while_eviction_is_requested() {
     let look = |eviction: &EvictionView, hold: &HoldView, begun: bool, seconds: i64| {
-        let plan = respond(&Input { eviction, holds: &[hold], begun, asked: None, now: after(seconds) });
+        let plan = respond(&Input { eviction, holds: &[hold], begun, decision: None, now: after(seconds) });
         words(&plan).into_iter().flatten().filter(|word| word.ends_with("asked for")).count()
     };
-    let mut noted = taken_up("starting");
+    let mut noted = active_hold("starting");
     noted.status.last_requested_at = Some(after(100));
     let mut turned_to_others = active();
     turned_to_others.state = Some(State::Completed);
@@ -302,13 +306,13 @@ fn a_handover_is_kept_asked_for_as_long_as_its_eviction_stands() {
     let mut completed = released(Outcome::HandedOver);
     completed.status.phase = Phase::Completed;
     let table = [
-        ("just asked", active(), taken_up("starting"), true, 119, 0),
-        ("asked a while ago", active(), taken_up("starting"), true, 120, 1),
+        ("just asked", active(), active_hold("starting"), true, 119, 0),
+        ("asked a while ago", active(), active_hold("starting"), true, 120, 1),
         ("noted", active(), noted.clone(), true, 219, 0),
         ("noted a while ago", active(), noted, true, 220, 1),
-        ("nothing was done yet", active(), taken_up("starting"), false, 500, 0),
+        ("nothing was done yet", active(), active_hold("starting"), false, 500, 0),
         ("released, and still there", turned_to_others, released(Outcome::HandedOver), true, 500, 1),
-        ("cancelled", cancelled, taken_up("starting"), true, 500, 0),
+        ("cancelled", cancelled, active_hold("starting"), true, 500, 0),
         ("evicted", evicted, released(Outcome::HandedOver), true, 500, 0),
         ("gone", active(), completed, true, 500, 0),
     ];
@@ -318,12 +322,12 @@ fn a_handover_is_kept_asked_for_as_long_as_its_eviction_stands() {
 }
 
 #[test]
-fn what_nobody_wants_any_more_is_forgotten_before_anything_was_done() {
+fn withdrawn_request_deletes_unstarted_hold() {
     let cancelled = EvictionView { state: Some(State::Canceled), ..active() };
     let failed = EvictionView { failed: true, ..active() };
     let passed_over = EvictionView { state: Some(State::Interrupted), ..active() };
     let of_another = EvictionView { pod_uid: "another".into(), ..active() };
-    let ours = taken_up("a rollout is under way");
+    let ours = active_hold("a rollout is under way");
     let bent = |bend: fn(&mut HoldView)| {
         let mut hold = ours.clone();
         bend(&mut hold);
@@ -360,15 +364,15 @@ fn what_nobody_wants_any_more_is_forgotten_before_anything_was_done() {
 }
 
 #[test]
-fn a_handover_has_begun_with_the_first_write_for_it() {
-    let ours = taken_up("");
-    let quiet = Scene::asked();
+fn handover_starts_with_its_first_write() {
+    let ours = active_hold("");
+    let quiet = Scene::requested();
     assert!(!has_begun(&ours, Some(&quiet.workload())) && !has_begun(&ours, None));
     let about_to = HoldView { status: Scene::restarted().holds[0].status.clone(), ..ours.clone() };
     assert!(has_begun(&about_to, Some(&quiet.workload())), "the hold's status is written before the restart");
     assert!(has_begun(&ours, Some(&Scene::restarted().workload())), "the restart's record");
     let surging = |awaited: &str| {
-        Scene::asked().with(|scene| {
+        Scene::requested().with(|scene| {
             scene.deployment.surge = Some(SurgeRecord {
                 workload: "web-uid".into(),
                 original: Some(1),

@@ -13,7 +13,7 @@ fn node(unschedulable: bool, taints: &[&str], conditions: &[&str]) -> NodeView {
 }
 
 #[test]
-fn a_node_is_judged_by_its_hardest_and_most_urgent_signal() {
+fn hardest_and_most_urgent_signal_wins() {
     let seconds = |seconds| Some(SignedDuration::from_secs(seconds));
     let own = Signals {
         taints: vec![
@@ -71,7 +71,7 @@ fn a_node_is_judged_by_its_hardest_and_most_urgent_signal() {
 }
 
 #[test]
-fn the_message_of_aks_tells_an_advisory_from_a_notice_and_when_that_ends() {
+fn aks_condition_message_determines_softness_and_deadline() {
     for (message, soft, until) in [
         ("SpotRebalanceRecommendation Advisory: . For more information, see", true, None),
         ("Preempt Scheduled: Mon, 30 Nov 2026 14:01:00 GMT. For more information, see", false, Some(50)),
@@ -81,16 +81,16 @@ fn the_message_of_aks_tells_an_advisory_from_a_notice_and_when_that_ends() {
         ("Preempt Started: . EventId: 1", false, Some(20)),
         ("", false, Some(20)),
     ] {
-        let preemption = Some(Preemption::read(message));
+        let preemption = Some(Preemption::parse(message));
         let node = NodeView { preemption, ..node(false, &[], &[PREEMPTION_SCHEDULED]) };
-        let leaving = NodeRemoval::seen(None, evaluate_signals(&node, &Signals::default()).unwrap(), START);
+        let leaving = NodeRemoval::observe(None, evaluate_signals(&node, &Signals::default()).unwrap(), START);
         assert_eq!((leaving.soft, leaving.until()), (soft, until.map(after)), "{message}");
         assert_eq!(reason(&node).is_none(), soft, "{message}");
     }
 }
 
 #[test]
-fn a_cordon_is_alone_unless_a_hard_signal_stands_beside_it() {
+fn only_cordoned_is_false_with_another_hard_signal() {
     for (taint, alone) in [("x", true), ("DeletionCandidateOfClusterAutoscaler", true), (taints::TO_BE_DELETED, false)]
     {
         assert_eq!(
@@ -102,24 +102,24 @@ fn a_cordon_is_alone_unless_a_hard_signal_stands_beside_it() {
 }
 
 #[test]
-fn a_signal_goes_on_while_nothing_new_is_said() {
+fn start_time_is_kept_while_signals_are_equivalent() {
     let hard = || SignalSummary { by: "cordoned".into(), ..SignalSummary::default() };
     let soft = || SignalSummary { soft: true, ..hard() };
     let noticed = || SignalSummary { notice: Some(SignedDuration::from_secs(90)), ..hard() };
-    let first = NodeRemoval::seen(None, hard(), START);
+    let first = NodeRemoval::observe(None, hard(), START);
     assert_eq!((first.since, first.until()), (START, None));
     let other = SignalSummary { by: "Karpenter".into(), ..hard() };
-    let next = NodeRemoval::seen(Some(&first), other, after(9));
+    let next = NodeRemoval::observe(Some(&first), other, after(9));
     assert_eq!((next.since, &*next.by), (START, "Karpenter"), "the source of the signal can change");
-    let urgent = NodeRemoval::seen(Some(&next), noticed(), after(20));
+    let urgent = NodeRemoval::observe(Some(&next), noticed(), after(20));
     assert_eq!(urgent.until(), Some(after(110)), "the notice period starts when the signal is observed");
-    assert_eq!(NodeRemoval::seen(Some(&urgent), noticed(), after(30)).until(), Some(after(110)));
-    let weak = NodeRemoval::seen(None, soft(), START);
-    assert_eq!(NodeRemoval::seen(Some(&weak), hard(), after(40)).since, after(40), "it was only soft before");
+    assert_eq!(NodeRemoval::observe(Some(&urgent), noticed(), after(30)).until(), Some(after(110)));
+    let weak = NodeRemoval::observe(None, soft(), START);
+    assert_eq!(NodeRemoval::observe(Some(&weak), hard(), after(40)).since, after(40), "it was only soft before");
 }
 
 #[test]
-fn each_signal_stands_once_and_names_its_remover_and_its_source() {
+fn signal_entries_are_complete_and_unique() {
     for (at, signal) in SIGNALS.iter().enumerate() {
         assert!(!signal.by.is_empty() && !signal.source.is_empty(), "{}", signal.key);
         assert!(SIGNALS[at + 1..].iter().all(|other| other.key != signal.key), "{} is listed twice", signal.key);

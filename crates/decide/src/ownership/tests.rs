@@ -17,17 +17,17 @@ fn other() -> Key {
 
 /// The record's entry for [`key`].
 #[derive(Clone, Copy, Debug)]
-enum Of {
+enum RecordEntry {
     Nothing,
     GivenUp,
     Value(&'static str),
 }
 
-fn recorded(of: Of) -> Record {
+fn recorded(of: RecordEntry) -> Record {
     let value = match of {
-        Of::Nothing => return Record::default(),
-        Of::GivenUp => None,
-        Of::Value(value) => Some(value.to_owned()),
+        RecordEntry::Nothing => return Record::default(),
+        RecordEntry::GivenUp => None,
+        RecordEntry::Value(value) => Some(value.to_owned()),
     };
     Record(BTreeMap::from([(key(), value)]))
 }
@@ -41,7 +41,7 @@ fn wanted(value: Option<&str>) -> BTreeMap<Key, Option<String>> {
 }
 
 /// Formats an outcome as the change, the new record entry, and whether the key was yielded or restored.
-fn in_words(outcome: &Outcome) -> (String, String, &'static str) {
+fn format_outcome(outcome: &Outcome) -> (String, String, &'static str) {
     let change = match outcome.changes.get(&key()) {
         None => "nothing".to_owned(),
         Some(None) => "remove".to_owned(),
@@ -62,11 +62,11 @@ fn in_words(outcome: &Outcome) -> (String, String, &'static str) {
 }
 
 #[test]
-fn every_combination_of_record_presence_and_wish() {
-    const NONE: Of = Of::Nothing;
-    const UP: Of = Of::GivenUp;
-    const OLD: Of = Of::Value("old");
-    const NEW: Of = Of::Value("new");
+fn every_combination_of_recorded_present_and_desired() {
+    const NONE: RecordEntry = RecordEntry::Nothing;
+    const UP: RecordEntry = RecordEntry::GivenUp;
+    const OLD: RecordEntry = RecordEntry::Value("old");
+    const NEW: RecordEntry = RecordEntry::Value("new");
     // Columns: recorded, present, desired, change, new record entry, yielded or restored.
     let table = [
         // Belay never owned the key.
@@ -100,13 +100,13 @@ fn every_combination_of_record_presence_and_wish() {
     for (record, there, wish, change, then, told) in table {
         let outcome = reconcile(&recorded(record), &present(there), &wanted(wish), &mut Removals::default(), after(0));
         let expected = (change.to_owned(), then.to_owned(), told);
-        assert_eq!(in_words(&outcome), expected, "recorded {record:?}, present {there:?}, wanted {wish:?}");
+        assert_eq!(format_outcome(&outcome), expected, "recorded {record:?}, present {there:?}, wanted {wish:?}");
     }
 }
 
 #[test]
-fn keys_that_nobody_asked_for_are_left_alone() {
-    let mut record = recorded(Of::Value("old"));
+fn keys_outside_desired_are_not_modified() {
+    let mut record = recorded(RecordEntry::Value("old"));
     record.insert(other(), "ours".into());
     let there = BTreeMap::from([(key(), "old".to_owned()), (other(), "changed".to_owned())]);
     let outcome = reconcile(&record, &there, &wanted(Some("new")), &mut Removals::default(), after(0));
@@ -116,7 +116,7 @@ fn keys_that_nobody_asked_for_are_left_alone() {
 }
 
 #[test]
-fn a_label_and_an_annotation_of_one_name_are_two_keys() {
+fn label_and_annotation_with_same_name_are_distinct() {
     let (label, annotation) = (Key::label("example.com/x"), Key::annotation("example.com/x"));
     let desired = BTreeMap::from([(label.clone(), Some("l".to_owned())), (annotation.clone(), Some("a".to_owned()))]);
     let theirs = BTreeMap::from([(label.clone(), "theirs".to_owned())]);
@@ -132,18 +132,18 @@ fn a_label_and_an_annotation_of_one_name_are_two_keys() {
 
 /// Observes the key as removed at each of `times`, with a new resource version, and returns the result of each.
 fn removed_at(times: &[i64]) -> Vec<&'static str> {
-    let (mut record, mut removals) = (recorded(Of::Value("v")), Removals::default());
+    let (mut record, mut removals) = (recorded(RecordEntry::Value("v")), Removals::default());
     let done = times.iter().enumerate().map(|(version, seconds)| {
         removals.observe(&version.to_string());
         let outcome = reconcile(&record, &BTreeMap::new(), &wanted(Some("v")), &mut removals, after(*seconds));
         record = outcome.record.clone();
-        in_words(&outcome).2
+        format_outcome(&outcome).2
     });
     done.collect()
 }
 
 #[test]
-fn three_removals_within_an_hour_are_a_decision() {
+fn three_removals_within_an_hour_yield_key() {
     const BACK: &str = "restored";
     const UP: &str = "yielded";
     for (times, expected) in [
@@ -166,7 +166,7 @@ fn three_removals_within_an_hour_are_a_decision() {
 }
 
 #[test]
-fn each_key_is_given_up_for_itself() {
+fn removals_are_counted_per_key() {
     let mut removals = Removals::default();
     let record = Record(BTreeMap::from([(key(), Some("v".to_owned())), (other(), Some("w".to_owned()))]));
     let desired = BTreeMap::from([(key(), Some("v".to_owned())), (other(), Some("w".to_owned()))]);
@@ -185,13 +185,18 @@ fn each_key_is_given_up_for_itself() {
 
 /// The pod is reconciled again for another reason before the key is restored.
 #[test]
-fn one_removal_that_is_seen_several_times_is_one() {
+fn removal_observed_repeatedly_counts_once() {
     let mut removals = Removals::default();
     let mut look = |version: &str| {
         removals.observe(version);
-        let outcome =
-            reconcile(&recorded(Of::Value("v")), &BTreeMap::new(), &wanted(Some("v")), &mut removals, after(0));
-        in_words(&outcome).2
+        let outcome = reconcile(
+            &recorded(RecordEntry::Value("v")),
+            &BTreeMap::new(),
+            &wanted(Some("v")),
+            &mut removals,
+            after(0),
+        );
+        format_outcome(&outcome).2
     };
     assert_eq!([look("1"), look("1"), look("1"), look("1")], ["restored"; 4]);
     assert_eq!([look("2"), look("2"), look("3")], ["restored", "restored", "yielded"]);
@@ -199,22 +204,22 @@ fn one_removal_that_is_seen_several_times_is_one() {
 }
 
 #[test]
-fn says_whose_a_key_is() {
+fn holder_identifies_key_owner() {
     for (record, there, holder_of_it) in [
-        (Of::Nothing, None, Holder::Nobody),
-        (Of::Nothing, Some("x"), Holder::Other),
-        (Of::Value("v"), Some("v"), Holder::Belay),
-        (Of::Value("v"), None, Holder::Belay),
-        (Of::Value("v"), Some("x"), Holder::Other),
-        (Of::GivenUp, None, Holder::Other),
-        (Of::GivenUp, Some("x"), Holder::Other),
+        (RecordEntry::Nothing, None, Holder::Nobody),
+        (RecordEntry::Nothing, Some("x"), Holder::Other),
+        (RecordEntry::Value("v"), Some("v"), Holder::Belay),
+        (RecordEntry::Value("v"), None, Holder::Belay),
+        (RecordEntry::Value("v"), Some("x"), Holder::Other),
+        (RecordEntry::GivenUp, None, Holder::Other),
+        (RecordEntry::GivenUp, Some("x"), Holder::Other),
     ] {
         assert_eq!(holder(&recorded(record), &key(), there), holder_of_it, "{record:?} {there:?}");
     }
 }
 
 #[test]
-fn takes_away_what_is_ours_and_as_we_wrote_it() {
+fn removes_only_unchanged_owned_keys() {
     let keys = ["ours", "changed", "removed", "given-up", "theirs"].map(Key::annotation);
     let [ours, changed, removed, given_up, theirs] = keys;
     let record = Record(BTreeMap::from([
@@ -225,11 +230,11 @@ fn takes_away_what_is_ours_and_as_we_wrote_it() {
     ]));
     let there = [(ours.clone(), "v"), (changed, "x"), (given_up, "v"), (theirs, "v")];
     let there = there.into_iter().map(|(key, value)| (key, value.to_owned())).collect();
-    assert_eq!(release(&record, &there), BTreeMap::from([(ours, None)]));
+    assert_eq!(remove_owned(&record, &there), BTreeMap::from([(ours, None)]));
 }
 
 #[test]
-fn what_is_no_record_of_ours_is_none() {
+fn invalid_record_is_treated_as_empty() {
     for junk in [
         "",
         "junk",
@@ -251,7 +256,7 @@ fn what_is_no_record_of_ours_is_none() {
 }
 
 #[test]
-fn given_up_keys_are_forgotten_when_nobody_writes_them_any_more() {
+fn drop_given_up_removes_only_listed_keys() {
     let mut record =
         Record(BTreeMap::from([(key(), None), (other(), None), (Key::label("kept"), Some("v".to_owned()))]));
     record.drop_given_up(&BTreeMap::from([(key(), 0), (Key::label("kept"), 0)]));

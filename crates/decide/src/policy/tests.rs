@@ -5,7 +5,7 @@ use crate::view::{IntOrPercent, ObjectRef, ScalerKind};
 
 type Case<'a> = (&'a str, Option<&'a str>, &'a [&'a PolicyView], &'a DefaultPolicy, Option<Source>);
 
-fn by(mode: Mode) -> Settings {
+fn with_mode(mode: Mode) -> Settings {
     Settings { mode, ..Settings::default() }
 }
 
@@ -14,7 +14,7 @@ fn policy(name: &str, created: i64, by_name: bool) -> PolicyView {
 }
 
 #[test]
-fn the_most_particular_source_decides() {
+fn most_specific_source_takes_precedence() {
     let covering = DefaultPolicy { enabled: true, namespaces: vec!["shop".into()], settings: Settings::default() };
     let elsewhere = DefaultPolicy { namespaces: vec!["bank".into()], ..covering.clone() };
     let everywhere = DefaultPolicy { namespaces: vec!["*".into()], ..covering.clone() };
@@ -42,16 +42,16 @@ fn the_most_particular_source_decides() {
 }
 
 #[test]
-fn among_several_policies_a_named_target_then_the_oldest_then_the_name_governs() {
+fn policy_precedence_is_target_ref_then_age_then_name() {
     let (selector, young, old, twin) =
         (policy("a", 1, false), policy("b", 9, true), policy("z", 5, true), policy("y", 5, true));
-    assert_eq!(governing(&[&selector, &young, &old, &twin]).map(|policy| policy.name.as_str()), Some("y"));
-    assert_eq!(governing(&[&selector, &young]).map(|policy| policy.name.as_str()), Some("b"));
-    assert_eq!(governing(&[]), None);
+    assert_eq!(effective_policy(&[&selector, &young, &old, &twin]).map(|policy| policy.name.as_str()), Some("y"));
+    assert_eq!(effective_policy(&[&selector, &young]).map(|policy| policy.name.as_str()), Some("b"));
+    assert_eq!(effective_policy(&[]), None);
 }
 
 #[test]
-fn a_restart_needs_one_running_replica_and_a_strategy_that_surges() {
+fn restart_requires_one_replica_and_a_lossless_strategy() {
     let surging = Strategy::RollingUpdate { max_surge: IntOrPercent::Int(1), max_unavailable: IntOrPercent::Int(0) };
     let lossy = Strategy::RollingUpdate { max_surge: IntOrPercent::Int(0), max_unavailable: IntOrPercent::Int(1) };
     let table = [
@@ -64,12 +64,12 @@ fn a_restart_needs_one_running_replica_and_a_strategy_that_surges() {
     ];
     for (name, replicas, paused, strategy, expected) in table {
         let target = DeploymentView { replicas, paused, strategy, ..deployment("shop", "web") };
-        assert_eq!(supported(&target, &by(Mode::Restart), None), expected, "{name}");
+        assert_eq!(supported(&target, &with_mode(Mode::Restart), None), expected, "{name}");
     }
 }
 
 #[test]
-fn a_surge_needs_room_below_the_autoscalers_maximum_but_for_what_it_has_taken_itself() {
+fn scale_requires_autoscaler_headroom_unless_already_surged() {
     let autoscaler = |surge: Option<SurgeRecord>, paused| AutoscalerView {
         scaler_kind: ScalerKind::HorizontalPodAutoscaler,
         object: ObjectRef {
@@ -102,12 +102,12 @@ fn a_surge_needs_room_below_the_autoscalers_maximum_but_for_what_it_has_taken_it
         ("a surge of its predecessor", 4, autoscaler(of("other", 1), false), full),
     ];
     for (name, replicas, autoscaler, expected) in table {
-        assert_eq!(supported(&target(replicas), &by(Mode::Scale), Some(&autoscaler)), expected, "{name}");
+        assert_eq!(supported(&target(replicas), &with_mode(Mode::Scale), Some(&autoscaler)), expected, "{name}");
     }
 }
 
 #[test]
-fn replicas_of_a_surge_are_not_held_against_a_restart() {
+fn restart_ignores_surge_replicas() {
     let strategy = Strategy::RollingUpdate { max_surge: IntOrPercent::Int(1), max_unavailable: IntOrPercent::Int(0) };
     let surge = |base, surge| SurgeRecord {
         workload: "web-uid".into(),
@@ -132,7 +132,7 @@ fn replicas_of_a_surge_are_not_held_against_a_restart() {
     ];
     for (name, replicas, surge, expected) in table {
         let target = DeploymentView { surge, replicas, strategy, ..deployment("shop", "web") };
-        assert_eq!(supported(&target, &by(Mode::Restart), None), expected, "{name}");
+        assert_eq!(supported(&target, &with_mode(Mode::Restart), None), expected, "{name}");
     }
 }
 

@@ -44,7 +44,7 @@ fn policy() -> PolicyView {
 }
 
 #[test]
-fn the_status_tells_what_the_next_drain_will_meet() {
+fn conditions_report_whether_targets_are_protected() {
     let ours = protection();
     let others = Protection { source: Source::Policy("older".into()), ..protection() };
     let base = || deployment("shop", "web");
@@ -121,7 +121,7 @@ fn the_status_tells_what_the_next_drain_will_meet() {
 }
 
 #[test]
-fn the_status_of_a_policy_that_scales_says_by_what_and_how_far() {
+fn scale_policy_status_describes_the_surge() {
     let settings = Settings { mode: Mode::Scale, trigger: Trigger::OnNodeRemoval, ..Settings::default() };
     let policy = PolicyView { settings: settings.clone(), ..policy() };
     let ours = Protection { settings, ..protection() };
@@ -185,7 +185,7 @@ fn the_status_of_a_policy_that_scales_says_by_what_and_how_far() {
 }
 
 #[test]
-fn the_status_stays_as_it_is_while_an_autoscaler_works() {
+fn status_is_stable_while_autoscaler_changes_replicas() {
     let settings = Settings { mode: Mode::Scale, ..Settings::default() };
     let policy = PolicyView { settings: settings.clone(), ..policy() };
     let ours = Protection { settings, ..protection() };

@@ -7,7 +7,7 @@ const NONCE: &str = "0123456789abcdef";
 fn reply(code: u16, warnings: &[&str]) -> Reply {
     let missing = if code == 404 { "pods".to_owned() } else { String::new() };
     let warnings = warnings.iter().map(|&text| text.to_owned()).collect();
-    Reply { code, warnings, message: "words".into(), missing }
+    Reply { code, warnings, message: "words".into(), missing_resource: missing }
 }
 
 fn entries() -> Entries {
@@ -22,16 +22,16 @@ fn reached() -> Verdict {
 }
 
 #[test]
-fn what_a_replica_says_is_understood_whatever_else_was_answered() {
+fn echo_means_reached_regardless_of_status_code() {
     let echo = echo(NONCE, "belay-webhook-1").unwrap();
     for code in [200, 201, 403, 404, 429, 500] {
         let reply = reply(code, &["another webhook has a word", &echo]);
-        assert_eq!(Verdict::of_reply(&reply, NONCE), reached(), "{code}");
+        assert_eq!(Verdict::from_reply(&reply, NONCE), reached(), "{code}");
     }
 }
 
 #[test]
-fn an_answer_without_the_word_is_no_answer_of_the_webhook() {
+fn response_without_nonce_is_not_reached() {
     let refused = |code| Verdict::Refused { message: format!("HTTP {code}: words") };
     let unreachable = |code| Verdict::Unreachable { message: format!("HTTP {code}: words") };
     let silent = || Verdict::NotReached(NotReachedReason::Silent);
@@ -57,7 +57,7 @@ fn an_answer_without_the_word_is_no_answer_of_the_webhook() {
             reply(404, &[unserved]),
             Verdict::NotReached(NotReachedReason::Unserved { warning: unserved.into() }),
         ),
-        ("the namespace is gone", Reply { missing: "namespaces".into(), ..reply(404, &[]) }, refused(404)),
+        ("the namespace is gone", Reply { missing_resource: "namespaces".into(), ..reply(404, &[]) }, refused(404)),
         ("a missing permission", reply(403, &[]), refused(403)),
         ("no credentials", reply(401, &[]), refused(401)),
         ("throttled", reply(429, &[]), unreachable(429)),
@@ -65,14 +65,14 @@ fn an_answer_without_the_word_is_no_answer_of_the_webhook() {
         ("a proxy without its server", reply(503, &[]), unreachable(503)),
     ];
     for (name, reply, expected) in table {
-        assert_eq!(Verdict::of_reply(&reply, NONCE), expected, "{name}");
+        assert_eq!(Verdict::from_reply(&reply, NONCE), expected, "{name}");
     }
 }
 
 #[test]
-fn only_a_word_that_a_probe_makes_up_is_repeated() {
-    let longest = "a".repeat(LONGEST_NONCE);
-    let too_long = "a".repeat(LONGEST_NONCE + 1);
+fn only_well_formed_nonces_are_echoed() {
+    let longest = "a".repeat(MAX_NONCE_LEN);
+    let too_long = "a".repeat(MAX_NONCE_LEN + 1);
     for nonce in [NONCE, "A", &longest] {
         assert!(echo(nonce, "r").is_some(), "{nonce:?}");
     }
@@ -85,7 +85,7 @@ fn only_a_word_that_a_probe_makes_up_is_repeated() {
 }
 
 #[test]
-fn evictions_reach_what_the_canary_reaches_only_by_the_same_way() {
+fn verdict_applies_to_evictions_only_if_entries_match() {
     let with = |bend: fn(&mut Entries)| {
         let mut entries = entries();
         bend(&mut entries);
@@ -135,9 +135,9 @@ fn evictions_reach_what_the_canary_reaches_only_by_the_same_way() {
         let unknown = Verdict::Refused { message: "no".into() };
         assert_eq!(unknown.clone().for_evictions(&entries), unknown, "{name}");
     }
-    assert_eq!(Verdict::without_asking(&entries()), None);
+    assert_eq!(Verdict::from_entries(&entries()), None);
     let no_canary = with(|all| all.canary = None);
-    assert_eq!(Verdict::without_asking(&no_canary), Some(Verdict::NotReached(NotReachedReason::NoCanaryEntry)));
+    assert_eq!(Verdict::from_entries(&no_canary), Some(Verdict::NotReached(NotReachedReason::NoCanaryEntry)));
 }
 
 /// Maps `+` to reached, `-` to not reached, and anything else to unknown.
@@ -153,28 +153,32 @@ fn verdict(letter: char) -> Verdict {
 type History = (&'static str, &'static str, &'static [(usize, Transition)]);
 
 #[test]
-fn people_are_told_of_changes_that_last_and_of_each_once() {
+fn lasting_changes_are_reported_once() {
     let table: &[History] = &[
         ("all is well", "+++", &[]),
         ("a single miss", "+-+-+", &[]),
-        ("an outage", "+---++", &[(2, Transition::Lost), (4, Transition::Back)]),
-        ("from the start", "--+", &[(1, Transition::Lost), (2, Transition::Back)]),
-        ("twice", "--+--", &[(1, Transition::Lost), (2, Transition::Back), (4, Transition::Lost)]),
+        ("an outage", "+---++", &[(2, Transition::Lost), (4, Transition::Recovered)]),
+        ("from the start", "--+", &[(1, Transition::Lost), (2, Transition::Recovered)]),
+        ("twice", "--+--", &[(1, Transition::Lost), (2, Transition::Recovered), (4, Transition::Lost)]),
         ("the API server is briefly unavailable", "+?+?", &[]),
-        ("or for long", "+???+", &[(2, Transition::Unknown), (4, Transition::Back)]),
-        ("the API server is unavailable during an outage", "--??+", &[(1, Transition::Lost), (4, Transition::Back)]),
+        ("or for long", "+???+", &[(2, Transition::Unknown), (4, Transition::Recovered)]),
+        (
+            "the API server is unavailable during an outage",
+            "--??+",
+            &[(1, Transition::Lost), (4, Transition::Recovered)],
+        ),
         ("misses around it", "-?-", &[(2, Transition::Lost)]),
         ("what is not known becomes known", "??--", &[(1, Transition::Unknown), (3, Transition::Lost)]),
     ];
     for (name, found, told) in table {
-        let mut memory = Memory::default();
+        let mut memory = ProbeHistory::default();
         let news = found.chars().enumerate().filter_map(|(at, letter)| Some((at, memory.observe(&verdict(letter))?)));
         assert_eq!(news.collect::<Vec<_>>(), *told, "{name}");
     }
 }
 
 #[test]
-fn every_miss_says_what_to_do_or_where_to_look() {
+fn every_not_reached_reason_suggests_a_next_step() {
     let misses = [
         NotReachedReason::NoConfiguration,
         NotReachedReason::NoEvictionEntry,

@@ -25,11 +25,11 @@ const REPLICATED: [&str; 4] = ["ReplicationController", "Job", "ReplicaSet", "St
 const LONG_TERMINATING: SignedDuration = SignedDuration::from_secs(30);
 
 /// How long a kube-system pod blocks scale-down (`--blocking-system-pod-distruption-timeout`).
-const SYSTEM_POD_STAYS: SignedDuration = SignedDuration::from_hours(1);
+const SYSTEM_POD_TIMEOUT: SignedDuration = SignedDuration::from_hours(1);
 
 /// Returns the API group in which Cluster Autoscaler looks up the pod's controller, by name and in `v1`, or `None` if
 /// it does not (`rules/replicacount/rule.go`). It ignores the owner's group for three kinds, so it misses Volcano Jobs.
-pub fn looks_for_controller(pod: &PodFacts<'_>, group: &str) -> Option<&'static str> {
+pub fn controller_lookup_group(pod: &PodFacts<'_>, group: &str) -> Option<&'static str> {
     match pod.controller_kind? {
         "ReplicationController" => Some(""),
         "DaemonSet" if group == "apps" => Some("apps"),
@@ -50,27 +50,27 @@ pub(super) fn is_expendable(pod: &PodFacts<'_>) -> bool {
 }
 
 pub(super) fn hint(pod: &PodFacts<'_>) -> Option<SafeToEvict> {
-    pod.annotation(SAFE_TO_EVICT).and_then(SafeToEvict::read)
+    pod.annotation(SAFE_TO_EVICT).and_then(SafeToEvict::parse)
 }
 
 pub(super) fn prediction(pod: &PodFacts<'_>, now: Timestamp) -> Prediction {
-    let draft = unseen(pod, now).unwrap_or_else(|| {
-        let draft = lost_controller(pod).or_else(|| daemon(pod)).unwrap_or_else(|| by_hint(pod, now));
+    let draft = non_blocking(pod, now).unwrap_or_else(|| {
+        let draft = missing_controller(pod).or_else(|| daemon(pod)).unwrap_or_else(|| by_hint(pod, now));
         if pod.stage == Stage::Terminating && draft.verdict != Verdict::Ignored {
-            return draft.and(
+            return draft.append_reason(
                 "the pod is terminating, and is still considered until it exits, for at most twice its grace period \
                  plus 30s",
             );
         }
         draft
     });
-    draft.by(CLUSTER_AUTOSCALER.name)
+    draft.into_prediction(CLUSTER_AUTOSCALER.name)
 }
 
 /// Handles pods that never block scale-down, regardless of their annotations.
-fn unseen(pod: &PodFacts<'_>, now: Timestamp) -> Option<Draft> {
+fn non_blocking(pod: &PodFacts<'_>, now: Timestamp) -> Option<Draft> {
     if pod.is_mirror || pod.overdue_at.is_some_and(|at| now.duration_since(at) > LONG_TERMINATING) {
-        return pod.out_of_reach().map(|why| Draft::new(Verdict::Ignored, why));
+        return pod.ignored_reason().map(|why| Draft::new(Verdict::Ignored, why));
     }
     let why = match pod.stage {
         Stage::Finished => "the pod has finished".to_owned(),
@@ -83,10 +83,9 @@ fn unseen(pod: &PodFacts<'_>, now: Timestamp) -> Option<Draft> {
     Some(Draft::new(Verdict::Goes, why))
 }
 
-fn lost_controller(pod: &PodFacts<'_>) -> Option<Draft> {
+fn missing_controller(pod: &PodFacts<'_>) -> Option<Draft> {
     let kind = pod.controller_kind.filter(|_| pod.controller_is_missing)?;
-    let why =
-        format!("the pod's controller was not found among the built-in {kind}s, which overrides safe-to-evict");
+    let why = format!("the pod's controller was not found among the built-in {kind}s, which overrides safe-to-evict");
     Some(Draft::new(Verdict::Stays, why))
 }
 
@@ -101,21 +100,21 @@ fn by_hint(pod: &PodFacts<'_>, now: Timestamp) -> Draft {
     let after_false = || local_storage(pod).or_else(|| budget(pod));
     let without_hint = || before_false().or_else(after_false).unwrap_or_else(evicted);
     match (hint(pod), pod.annotation(SAFE_TO_EVICT)) {
-        (Some(SafeToEvict::True), _) => evicted().first(
+        (Some(SafeToEvict::True), _) => evicted().prepend_reason(
             "safe-to-evict is \"true\", which overrides the checks of the controller kind, local volumes and \
              PodDisruptionBudgets when a node is selected",
         ),
         (Some(SafeToEvict::OnCompletion), _) => {
             let before = without_hint().reasons.join("; ");
             Draft::new(Verdict::Stays, "safe-to-evict is \"on-completion\", so scale-down waits for the pod to finish")
-                .and(format!("versions before 1.36 ignore this value, in which case {before}"))
+                .append_reason(format!("versions before 1.36 ignore this value, in which case {before}"))
         }
         (Some(SafeToEvict::False), _) => match before_false().or_else(after_false) {
-            Some(draft) if draft.verdict == Verdict::Stays => draft.first("safe-to-evict is \"false\""),
+            Some(draft) if draft.verdict == Verdict::Stays => draft.prepend_reason("safe-to-evict is \"false\""),
             Some(draft) => draft,
             None => Draft::new(Verdict::Stays, "safe-to-evict is \"false\""),
         },
-        (None, Some(other)) => without_hint().first(format!(
+        (None, Some(other)) => without_hint().prepend_reason(format!(
             "safe-to-evict is {other:?}, which is ignored (valid values are \"true\", \"false\" and \"on-completion\")"
         )),
         (None, None) => without_hint(),
@@ -138,8 +137,8 @@ fn system(pod: &PodFacts<'_>, now: Timestamp) -> Option<Draft> {
     if pod.namespace != "kube-system" || pod.budgets != Budgets::None {
         return None;
     }
-    Some(if now.duration_since(pod.created) > SYSTEM_POD_STAYS {
-        Draft::eviction(pod, &CLUSTER_AUTOSCALER).first(
+    Some(if now.duration_since(pod.created) > SYSTEM_POD_TIMEOUT {
+        Draft::eviction(pod, &CLUSTER_AUTOSCALER).prepend_reason(
             "the pod has been in kube-system for more than 1h without a PodDisruptionBudget, which overrides \
              safe-to-evict and local volumes (--blocking-system-pod-distruption-timeout)",
         )

@@ -17,14 +17,14 @@ const CLUSTER_API_DRAIN: &str = "cluster.x-k8s.io/drain";
 pub(super) fn predictions(pod: &PodFacts<'_>) -> Vec<Prediction> {
     let plain = [EKS_NODE_GROUP, AKS_UPGRADE, GKE_UPGRADE, AWS_NODE_TERMINATION_HANDLER];
     let mut predictions = vec![kubectl(pod)];
-    predictions.extend(plain.iter().map(|evictor| drain(pod, evictor).by(evictor.name)));
+    predictions.extend(plain.iter().map(|evictor| drain(pod, evictor).into_prediction(evictor.name)));
     predictions.extend([cluster_api(pod), kured(pod)]);
     predictions
 }
 
 /// Predicts a standard drain, which skips DaemonSet and static pods and evicts all others.
 fn drain(pod: &PodFacts<'_>, evictor: &Evictor) -> Draft {
-    if let Some(why) = pod.out_of_reach() {
+    if let Some(why) = pod.ignored_reason() {
         return Draft::new(Verdict::Ignored, why);
     }
     if pod.stage == Stage::Finished {
@@ -39,7 +39,7 @@ fn drain(pod: &PodFacts<'_>, evictor: &Evictor) -> Draft {
 fn kubectl(pod: &PodFacts<'_>) -> Prediction {
     let mut draft = drain(pod, &KUBECTL);
     let mut flags = Vec::new();
-    if pod.out_of_reach().is_none() && pod.stage == Stage::Active {
+    if pod.ignored_reason().is_none() && pod.stage == Stage::Active {
         if pod.is_of_daemon_set() {
             flags.push("--ignore-daemonsets");
         } else {
@@ -52,9 +52,9 @@ fn kubectl(pod: &PodFacts<'_>) -> Prediction {
         }
     }
     if !flags.is_empty() {
-        draft = draft.and(format!("without {} the drain fails before evicting any pod", flags.join(" and ")));
+        draft = draft.append_reason(format!("without {} the drain fails before evicting any pod", flags.join(" and ")));
     }
-    draft.by(KUBECTL.name)
+    draft.into_prediction(KUBECTL.name)
 }
 
 fn cluster_api(pod: &PodFacts<'_>) -> Prediction {
@@ -77,16 +77,18 @@ fn cluster_api(pod: &PodFacts<'_>) -> Prediction {
         }
         _ => draft,
     };
-    draft.by(CLUSTER_API.name)
+    draft.into_prediction(CLUSTER_API.name)
 }
 
 fn kured(pod: &PodFacts<'_>) -> Prediction {
     let draft = drain(pod, &KURED);
     let busy = pod.label(BUSY_LABEL) == Some("true") && pod.stage == Stage::Active;
     let draft = if busy {
-        draft.and(format!("with --blocking-pod-selector={BUSY_LABEL}=true, kured does not start draining the node"))
+        draft.append_reason(format!(
+            "with --blocking-pod-selector={BUSY_LABEL}=true, kured does not start draining the node"
+        ))
     } else {
         draft
     };
-    draft.by(KURED.name)
+    draft.into_prediction(KURED.name)
 }

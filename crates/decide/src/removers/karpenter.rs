@@ -15,7 +15,7 @@ const TOLERATES: &str =
     "the pod tolerates the taint karpenter.sh/disrupted, so it is removed with its node without an eviction or a wait";
 
 pub(super) fn prediction(pod: &PodFacts<'_>, now: Timestamp) -> Prediction {
-    draft(pod, now).by(KARPENTER.name)
+    draft(pod, now).into_prediction(KARPENTER.name)
 }
 
 fn draft(pod: &PodFacts<'_>, now: Timestamp) -> Draft {
@@ -30,18 +30,18 @@ fn draft(pod: &PodFacts<'_>, now: Timestamp) -> Draft {
     if let Hint::Active(why) = hint {
         // This includes static and DaemonSet pods, because Karpenter checks the annotation first.
         let drain = if pod.tolerates_disruption { TOLERATES } else { "a drain in progress waits for the pod" };
-        return Draft::new(Verdict::Stays, why).and(format!(
+        return Draft::new(Verdict::Stays, why).append_reason(format!(
             "expiration (expireAfter) still starts a drain, as does drift if the NodeClaim has a \
              terminationGracePeriod, after which the pod is deleted; {drain}"
         ));
     }
-    let draft = match pod.out_of_reach() {
+    let draft = match pod.ignored_reason() {
         Some(why) => Draft::new(Verdict::Ignored, why),
         None if pod.tolerates_disruption => Draft::new(Verdict::Goes, TOLERATES),
         None => Draft::eviction(pod, &KARPENTER),
     };
     match hint {
-        Hint::Over(why) => draft.first(why),
+        Hint::Over(why) => draft.prepend_reason(why),
         Hint::Absent | Hint::Active(_) => draft,
     }
 }
@@ -56,7 +56,7 @@ enum Hint {
 fn hint(pod: &PodFacts<'_>, now: Timestamp) -> Hint {
     let Some(value) = pod.annotation(DO_NOT_DISRUPT) else { return Hint::Absent };
     let practically_for_ever = || format!("do-not-disrupt is {value:?}, which effectively never expires");
-    match DoNotDisrupt::read(value, pod.started, now) {
+    match DoNotDisrupt::parse(value, pod.started, now) {
         DoNotDisrupt::Always if value == "true" => Hint::Active("do-not-disrupt is \"true\"".to_owned()),
         DoNotDisrupt::Always => Hint::Active(practically_for_ever()),
         DoNotDisrupt::Unreadable => Hint::Over(format!(
@@ -66,7 +66,7 @@ fn hint(pod: &PodFacts<'_>, now: Timestamp) -> Hint {
         DoNotDisrupt::NotStarted => {
             Hint::Active(format!("do-not-disrupt is {value:?}, counted from a pod start time that is not known yet"))
         }
-        DoNotDisrupt::Over => Hint::Over(format!("do-not-disrupt is {value:?} and has expired")),
+        DoNotDisrupt::Expired => Hint::Over(format!("do-not-disrupt is {value:?} and has expired")),
         DoNotDisrupt::Until(until) => {
             Hint::Active(format!("do-not-disrupt is {value:?} and protects the pod until {}", in_seconds(until)))
         }

@@ -14,16 +14,17 @@ use crate::evictors::{CAST_AI, DESCHEDULER};
 const EVICT: &str = "descheduler.alpha.kubernetes.io/evict";
 
 pub(super) fn descheduler(pod: &PodFacts<'_>) -> Prediction {
-    descheduling(pod).by(DESCHEDULER.name)
+    descheduling(pod).into_prediction(DESCHEDULER.name)
 }
 
 fn descheduling(pod: &PodFacts<'_>) -> Draft {
-    if let Some(why) = pod.out_of_reach() {
+    if let Some(why) = pod.ignored_reason() {
         return Draft::new(Verdict::Ignored, why);
     }
     if pod.annotation(EVICT).is_some() {
-        return Draft::eviction(pod, &DESCHEDULER)
-            .first(format!("the pod has the annotation {EVICT}, which overrides the descheduler's protections"));
+        return Draft::eviction(pod, &DESCHEDULER).prepend_reason(format!(
+            "the pod has the annotation {EVICT}, which overrides the descheduler's protections"
+        ));
     }
     let protection = if pod.controller_kind.is_none() {
         Some("the pod has no owner (unless evictFailedBarePods is enabled)")
@@ -37,7 +38,7 @@ fn descheduling(pod: &PodFacts<'_>) -> Draft {
     let last = pod.annotation(PREFER_NO_EVICTION).is_some();
     match protection {
         Some(why) => Draft::new(Verdict::Stays, why),
-        None if last => Draft::eviction(pod, &DESCHEDULER).first(
+        None if last => Draft::eviction(pod, &DESCHEDULER).prepend_reason(
             "the pod has the prefer-no-eviction annotation, so it is evicted last among similar pods, or never with \
              noEvictionPolicy: Mandatory",
         ),
@@ -47,21 +48,22 @@ fn descheduling(pod: &PodFacts<'_>) -> Draft {
 
 pub(super) fn cast_ai(pod: &PodFacts<'_>) -> Prediction {
     let disabled = pod.label(REMOVAL_DISABLED) == Some("true") || pod.annotation(REMOVAL_DISABLED) == Some("true");
-    let draft = if let Some(why) = pod.out_of_reach() {
+    let draft = if let Some(why) = pod.ignored_reason() {
         Draft::new(Verdict::Ignored, why)
     } else if pod.is_of_daemon_set() {
         Draft::new(Verdict::Ignored, "DaemonSet pods are removed with their node")
     } else if disabled && pod.stage == Stage::Active {
         Draft::new(Verdict::Stays, "autoscaling.cast.ai/removal-disabled is \"true\"")
     } else {
-        Draft::eviction(pod, &CAST_AI)
-            .and("the Evictor only considers workloads with multiple replicas, unless aggressive mode is enabled")
+        Draft::eviction(pod, &CAST_AI).append_reason(
+            "the Evictor only considers workloads with multiple replicas, unless aggressive mode is enabled",
+        )
     };
-    draft.by(CAST_AI.name)
+    draft.into_prediction(CAST_AI.name)
 }
 
 pub(super) fn spot_ocean(pod: &PodFacts<'_>) -> Prediction {
-    let draft = if let Some(why) = pod.out_of_reach() {
+    let draft = if let Some(why) = pod.ignored_reason() {
         Draft::new(Verdict::Ignored, why)
     } else if pod.is_of_daemon_set() {
         Draft::new(Verdict::Ignored, "DaemonSet pods are removed with their node")
@@ -72,7 +74,7 @@ pub(super) fn spot_ocean(pod: &PodFacts<'_>) -> Prediction {
     } else {
         Draft::new(Verdict::Goes, "Belay allows the eviction")
     };
-    draft.by("Spot Ocean")
+    draft.into_prediction("Spot Ocean")
 }
 
 /// Predicts a ReplicaSet or ReplicationController scale-down. Other kinds select pods by ordinal or not at all.
@@ -85,12 +87,12 @@ pub(super) fn scale_down(pod: &PodFacts<'_>) -> Option<Prediction> {
         None => "this pod has no pod-deletion-cost, which is treated as 0".to_owned(),
     };
     let why = format!("a scale-down deletes pods without an eviction, lowest deletion cost first; {cost}");
-    Some(Draft::new(Verdict::Goes, why).by("ReplicaSet scale-down"))
+    Some(Draft::new(Verdict::Goes, why).into_prediction("ReplicaSet scale-down"))
 }
 
 /// Predicts a direct deletion, which bypasses the eviction webhook and all hints.
 pub(super) fn deletion(pod: &PodFacts<'_>) -> Prediction {
-    let draft = match pod.out_of_reach() {
+    let draft = match pod.ignored_reason() {
         Some(why) => Draft::new(Verdict::Ignored, why),
         None => Draft::new(
             Verdict::Goes,
@@ -99,5 +101,5 @@ pub(super) fn deletion(pod: &PodFacts<'_>) -> Prediction {
              terminationGracePeriod, and spot instance termination",
         ),
     };
-    draft.by("deletion")
+    draft.into_prediction("deletion")
 }

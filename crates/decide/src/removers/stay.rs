@@ -25,12 +25,14 @@ pub fn must_stay(pod: &PodFacts<'_>, now: Timestamp) -> Option<Stay> {
         return None;
     }
     let lasting = |hold| Some(Stay { hold, until: None });
-    match (pod.annotation(DO_NOT_DISRUPT).map(|value| DoNotDisrupt::read(value, pod.started, now)), for_autoscaler(pod))
-    {
+    match (
+        pod.annotation(DO_NOT_DISRUPT).map(|value| DoNotDisrupt::parse(value, pod.started, now)),
+        for_autoscaler(pod),
+    ) {
         (Some(DoNotDisrupt::Always), _) | (Some(DoNotDisrupt::NotStarted), None) => lasting(PodHold::DoNotDisrupt),
         (_, Some(hold)) => lasting(hold),
         (Some(DoNotDisrupt::Until(until)), None) => Some(Stay { hold: PodHold::DoNotDisrupt, until: Some(until) }),
-        (Some(DoNotDisrupt::Over | DoNotDisrupt::Unreadable) | None, None) => None,
+        (Some(DoNotDisrupt::Expired | DoNotDisrupt::Unreadable) | None, None) => None,
     }
 }
 

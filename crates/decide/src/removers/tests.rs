@@ -54,12 +54,12 @@ impl Pod {
         self
     }
 
-    fn of(mut self, kind: Option<&'static str>) -> Self {
+    fn owned_by(mut self, kind: Option<&'static str>) -> Self {
         self.controller_kind = kind;
         self
     }
 
-    fn with(mut self, volumes: &[LocalVolume<'static>]) -> Self {
+    fn with_volumes(mut self, volumes: &[LocalVolume<'static>]) -> Self {
         self.local_volumes = volumes.to_vec();
         self
     }
@@ -120,8 +120,8 @@ fn check(remover: &str, table: &[(Pod, Verdict, &str)]) {
 }
 
 #[test]
-fn cluster_autoscaler_goes_by_its_rules_in_their_order() {
-    let runner = || pod().of(Some("EphemeralRunner")).with(&[WORK]);
+fn cluster_autoscaler_applies_rules_in_order() {
+    let runner = || pod().owned_by(Some("EphemeralRunner")).with_volumes(&[WORK]);
     check(
         "Cluster Autoscaler",
         &[
@@ -131,7 +131,7 @@ fn cluster_autoscaler_goes_by_its_rules_in_their_order() {
             (runner(), Stays, "EphemeralRunner"),
             (runner().annotated(SAFE, "true"), Goes, "\"true\""),
             (runner().annotated(SAFE, "true").held(), Waits, "cancels the scale-down"),
-            (pod().of(None).annotated(SAFE, "true"), Goes, "\"true\""),
+            (pod().owned_by(None).annotated(SAFE, "true"), Goes, "\"true\""),
             (pod().within("kube-system").annotated(SAFE, "true"), Goes, "\"true\""),
             (pod().annotated(SAFE, "false"), Stays, "\"false\""),
             (
@@ -148,48 +148,52 @@ fn cluster_autoscaler_goes_by_its_rules_in_their_order() {
             (runner().annotated(SAFE, "on-completion"), Stays, "EphemeralRunner"),
             // Static, DaemonSet and finished pods never block scale-down. Terminating pods can.
             (pod().mirrored().annotated(SAFE, "false"), Ignored, "static"),
-            (pod().of(Some("DaemonSet")).annotated(SAFE, "false"), Ignored, "DaemonSet"),
+            (pod().owned_by(Some("DaemonSet")).annotated(SAFE, "false"), Ignored, "DaemonSet"),
             (pod().annotated("cluster-autoscaler.kubernetes.io/daemonset-pod", "true"), Ignored, "DaemonSet"),
             (pod().annotated("cluster-autoscaler.kubernetes.io/daemonset-pod", "yes"), Goes, ""),
             (runner().annotated(SAFE, "false").at(Stage::Finished), Goes, "finished"),
             (runner().annotated(SAFE, "on-completion").at(Stage::Finished), Goes, "finished"),
             (runner().annotated(SAFE, "false").at(Stage::Terminating), Stays, "still considered until it exits"),
             // Owners.
-            (pod().of(None), Stays, "no controller"),
-            (pod().of(Some("Job")), Goes, ""),
-            (pod().of(Some("StatefulSet")), Goes, ""),
-            (pod().of(Some("ReplicationController")), Goes, ""),
-            (pod().of(Some("GameServer")), Stays, "--skip-nodes-with-custom-controller-pods"),
+            (pod().owned_by(None), Stays, "no controller"),
+            (pod().owned_by(Some("Job")), Goes, ""),
+            (pod().owned_by(Some("StatefulSet")), Goes, ""),
+            (pod().owned_by(Some("ReplicationController")), Goes, ""),
+            (pod().owned_by(Some("GameServer")), Stays, "--skip-nodes-with-custom-controller-pods"),
             (pod().within("kube-system"), Stays, "kube-system"),
         ],
     );
 }
 
 #[test]
-fn cluster_autoscaler_counts_only_local_volumes_on_disk_that_are_not_named_safe() {
+fn cluster_autoscaler_ignores_memory_and_safe_volumes() {
     const KEY: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes";
     let host = LocalVolume { name: "logs", kind: LocalVolumeKind::HostPath };
     let memory = LocalVolume { name: "shm", kind: LocalVolumeKind::EmptyDirInMemory };
     check(
         "Cluster Autoscaler",
         &[
-            (pod().with(&[WORK]), Stays, "volume work uses"),
-            (pod().with(&[host]), Stays, "volume logs uses"),
-            (pod().with(&[memory]), Goes, ""),
-            (pod().with(&[WORK]).annotated(KEY, "work"), Goes, ""),
-            (pod().with(&[WORK, host]).annotated(KEY, "work"), Stays, "volume logs uses"),
-            (pod().with(&[WORK, host]).annotated(KEY, "logs,work"), Goes, ""),
+            (pod().with_volumes(&[WORK]), Stays, "volume work uses"),
+            (pod().with_volumes(&[host]), Stays, "volume logs uses"),
+            (pod().with_volumes(&[memory]), Goes, ""),
+            (pod().with_volumes(&[WORK]).annotated(KEY, "work"), Goes, ""),
+            (pod().with_volumes(&[WORK, host]).annotated(KEY, "work"), Stays, "volume logs uses"),
+            (pod().with_volumes(&[WORK, host]).annotated(KEY, "logs,work"), Goes, ""),
             // Spaces are part of a name.
-            (pod().with(&[WORK, host]).annotated(KEY, "logs, work"), Stays, "volume work uses"),
-            (pod().with(&[WORK]).annotated(SAFE, "false"), Stays, "\"false\""),
+            (pod().with_volumes(&[WORK, host]).annotated(KEY, "logs, work"), Stays, "volume work uses"),
+            (pod().with_volumes(&[WORK]).annotated(SAFE, "false"), Stays, "\"false\""),
             // The annotation has no effect if the controller kind blocks scale-down.
-            (pod().of(Some("EphemeralRunner")).with(&[WORK]).annotated(KEY, "work"), Stays, "EphemeralRunner"),
+            (
+                pod().owned_by(Some("EphemeralRunner")).with_volumes(&[WORK]).annotated(KEY, "work"),
+                Stays,
+                "EphemeralRunner",
+            ),
         ],
     );
 }
 
 #[test]
-fn karpenter_reads_true_and_positive_durations_from_the_pods_start_and_nothing_else() {
+fn karpenter_accepts_only_true_and_positive_durations() {
     let hint = |value: &str| pod().annotated(DO_NOT_DISRUPT, value);
     let not_started = |value: &str| Pod { started: None, ..hint(value) };
     check(
@@ -217,9 +221,9 @@ fn karpenter_reads_true_and_positive_durations_from_the_pods_start_and_nothing_e
             (not_started("false"), Goes, "InvalidDoNotDisruptAnnotation"),
             // The annotation also applies to static and DaemonSet pods, but not to finished or terminating pods.
             (hint("true").mirrored(), Stays, "\"true\""),
-            (hint("true").of(Some("DaemonSet")), Stays, "\"true\""),
+            (hint("true").owned_by(Some("DaemonSet")), Stays, "\"true\""),
             (pod().mirrored(), Ignored, "static"),
-            (pod().of(Some("DaemonSet")), Goes, ""),
+            (pod().owned_by(Some("DaemonSet")), Goes, ""),
             (hint("true").at(Stage::Finished), Ignored, "finished"),
             (hint("true").at(Stage::Terminating), Ignored, "already terminating"),
         ],
@@ -227,7 +231,7 @@ fn karpenter_reads_true_and_positive_durations_from_the_pods_start_and_nothing_e
 }
 
 #[test]
-fn the_descheduler_takes_evict_over_everything_and_prefer_no_eviction_for_a_wish() {
+fn descheduler_honors_evict_and_prefer_no_eviction() {
     const EVICT: &str = "descheduler.alpha.kubernetes.io/evict";
     const PREFER_NOT: &str = "descheduler.alpha.kubernetes.io/prefer-no-eviction";
     let memory = LocalVolume { name: "shm", kind: LocalVolumeKind::EmptyDirInMemory };
@@ -239,13 +243,13 @@ fn the_descheduler_takes_evict_over_everything_and_prefer_no_eviction_for_a_wish
             (pod().annotated(PREFER_NOT, "true"), Goes, "noEvictionPolicy: Mandatory"),
             (pod().annotated(PREFER_NOT, "false"), Goes, "prefer-no-eviction"),
             (pod().annotated(PREFER_NOT, "true").held(), Waits, "prefer-no-eviction"),
-            (pod().of(None), Stays, "no owner"),
-            (pod().of(Some("DaemonSet")), Stays, "DaemonSet"),
-            (pod().with(&[WORK]), Stays, "volume"),
-            (pod().with(&[memory]), Stays, "volume"),
-            (pod().with(&[WORK]).annotated(EVICT, ""), Goes, "overrides"),
-            (pod().of(None).annotated(EVICT, "false").annotated(PREFER_NOT, "true"), Goes, "overrides"),
-            (pod().with(&[WORK]).annotated(EVICT, "").held(), Waits, "overrides"),
+            (pod().owned_by(None), Stays, "no owner"),
+            (pod().owned_by(Some("DaemonSet")), Stays, "DaemonSet"),
+            (pod().with_volumes(&[WORK]), Stays, "volume"),
+            (pod().with_volumes(&[memory]), Stays, "volume"),
+            (pod().with_volumes(&[WORK]).annotated(EVICT, ""), Goes, "overrides"),
+            (pod().owned_by(None).annotated(EVICT, "false").annotated(PREFER_NOT, "true"), Goes, "overrides"),
+            (pod().with_volumes(&[WORK]).annotated(EVICT, "").held(), Waits, "overrides"),
             (pod().mirrored(), Ignored, "static"),
             (pod().at(Stage::Terminating), Ignored, "already terminating"),
         ],
@@ -253,7 +257,7 @@ fn the_descheduler_takes_evict_over_everything_and_prefer_no_eviction_for_a_wish
 }
 
 #[test]
-fn a_drain_asks_for_every_pod_but_static_and_daemon_set_ones_and_waits_as_long_as_it_does() {
+fn drains_evict_all_but_static_and_daemon_set_pods() {
     for (remover, limit) in [
         ("kubectl drain", "--timeout"),
         ("EKS managed node group", "15 min"),
@@ -272,7 +276,7 @@ fn a_drain_asks_for_every_pod_but_static_and_daemon_set_ones_and_waits_as_long_a
                 (pod().annotated(SAFE, "false").annotated(DO_NOT_DISRUPT, "true"), Goes, ""),
                 (pod().at(Stage::Finished), Goes, "finished"),
                 (pod().at(Stage::Terminating), Ignored, "already terminating"),
-                (pod().of(Some("DaemonSet")), Ignored, "DaemonSet"),
+                (pod().owned_by(Some("DaemonSet")), Ignored, "DaemonSet"),
                 (pod().mirrored(), Ignored, "static"),
             ],
         );
@@ -280,24 +284,24 @@ fn a_drain_asks_for_every_pod_but_static_and_daemon_set_ones_and_waits_as_long_a
 }
 
 #[test]
-fn kubectl_drain_names_the_flags_without_which_it_does_not_begin() {
+fn kubectl_drain_lists_required_flags() {
     let host = LocalVolume { name: "logs", kind: LocalVolumeKind::HostPath };
     check(
         "kubectl drain",
         &[
-            (pod().with(&[WORK]), Goes, "without --delete-emptydir-data the drain"),
-            (pod().of(None).with(&[WORK]), Goes, "without --delete-emptydir-data and --force"),
-            (pod().of(None).held(), Waits, "without --force"),
-            (pod().of(Some("DaemonSet")).with(&[WORK]), Ignored, "without --ignore-daemonsets the drain"),
+            (pod().with_volumes(&[WORK]), Goes, "without --delete-emptydir-data the drain"),
+            (pod().owned_by(None).with_volumes(&[WORK]), Goes, "without --delete-emptydir-data and --force"),
+            (pod().owned_by(None).held(), Waits, "without --force"),
+            (pod().owned_by(Some("DaemonSet")).with_volumes(&[WORK]), Ignored, "without --ignore-daemonsets the drain"),
         ],
     );
-    for plain in [pod(), pod().with(&[host]), pod().of(None).with(&[WORK]).at(Stage::Finished)] {
+    for plain in [pod(), pod().with_volumes(&[host]), pod().owned_by(None).with_volumes(&[WORK]).at(Stage::Finished)] {
         assert!(!plain.prediction("kubectl drain").because.contains("without"));
     }
 }
 
 #[test]
-fn cluster_api_reads_its_own_label_in_any_letters() {
+fn cluster_api_label_is_case_insensitive() {
     const KEY: &str = "cluster.x-k8s.io/drain";
     check(
         "Cluster API",
@@ -308,13 +312,13 @@ fn cluster_api_reads_its_own_label_in_any_letters() {
             (pod().labelled(KEY, "WaitCompleted").held(), Stays, "waits for it to finish"),
             (pod().labelled(KEY, "other").held(), Waits, "Machine"),
             (pod().labelled(KEY, "wait-completed").at(Stage::Finished), Goes, "finished"),
-            (pod().labelled(KEY, "skip").of(Some("DaemonSet")), Ignored, "DaemonSet"),
+            (pod().labelled(KEY, "skip").owned_by(Some("DaemonSet")), Ignored, "DaemonSet"),
         ],
     );
 }
 
 #[test]
-fn kured_can_be_told_of_the_busy_label() {
+fn kured_suggests_blocking_pod_selector() {
     let busy = || pod().labelled("belay.dev/busy", "true");
     check(
         "kured",
@@ -327,7 +331,7 @@ fn kured_can_be_told_of_the_busy_label() {
 }
 
 #[test]
-fn cast_ai_and_spot_ocean_read_their_own_keys_where_each_reads_them() {
+fn cast_ai_and_spot_ocean_read_their_own_keys() {
     const CAST: &str = "autoscaling.cast.ai/removal-disabled";
     const OCEAN: &str = "spotinst.io/restrict-scale-down";
     check(
@@ -338,7 +342,7 @@ fn cast_ai_and_spot_ocean_read_their_own_keys_where_each_reads_them() {
             (pod().labelled(CAST, "false"), Goes, ""),
             (pod().held(), Waits, "has no documented timeout"),
             (pod().labelled(CAST, "true").at(Stage::Finished), Goes, ""),
-            (pod().labelled(CAST, "true").of(Some("DaemonSet")), Ignored, "DaemonSet"),
+            (pod().labelled(CAST, "true").owned_by(Some("DaemonSet")), Ignored, "DaemonSet"),
         ],
     );
     check(
@@ -353,13 +357,13 @@ fn cast_ai_and_spot_ocean_read_their_own_keys_where_each_reads_them() {
 }
 
 #[test]
-fn nothing_holds_a_deletion_and_a_scale_down_only_chooses_by_cost() {
+fn deletion_and_scale_down_are_never_blocked() {
     let cost = || pod().annotated("controller.kubernetes.io/pod-deletion-cost", "1048576");
     check(
         "ReplicaSet scale-down",
         &[(cost().held(), Goes, "pod-deletion-cost is 1048576"), (pod(), Goes, "treated as 0")],
     );
-    for other in [pod().of(Some("StatefulSet")), pod().of(None), pod().at(Stage::Finished)] {
+    for other in [pod().owned_by(Some("StatefulSet")), pod().owned_by(None), pod().at(Stage::Finished)] {
         assert!(other.predictions().iter().all(|prediction| prediction.remover != "ReplicaSet scale-down"));
     }
     check(
@@ -372,7 +376,7 @@ fn nothing_holds_a_deletion_and_a_scale_down_only_chooses_by_cost() {
 }
 
 #[test]
-fn the_removers_come_in_one_order_each_once() {
+fn predictions_have_fixed_order() {
     let names: Vec<_> = pod().predictions().iter().map(|prediction| prediction.remover).collect();
     assert_eq!(
         names,
@@ -397,7 +401,7 @@ fn the_removers_come_in_one_order_each_once() {
 }
 
 #[test]
-fn what_belay_writes_on_a_busy_pod_keeps_every_remover_that_reads_hints_away_and_the_hold_makes_the_others_wait() {
+fn hints_and_hold_protect_busy_pod_from_all_evictions() {
     let busy = pod()
         .annotated(SAFE, "false")
         .annotated(DO_NOT_DISRUPT, "true")

@@ -17,7 +17,7 @@ fn assigned(replicas: &str) -> String {
 }
 
 #[test]
-fn both_groups_have_a_replica_wherever_there_are_two() {
+fn both_groups_are_filled_with_two_or_more_replicas() {
     for (name, replicas, expected) in [
         ("new ones", "x- x- x-", "0a 1b 2a"),
         ("already assigned", "xa xb xb xb", ""),

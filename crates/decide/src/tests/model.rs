@@ -18,17 +18,17 @@
 mod belay;
 mod cluster;
 mod drains;
-mod found;
 mod histories;
+mod invariants;
 mod kubernetes;
-mod laws;
-mod people;
+mod regressions;
+mod users;
 
 use std::collections::BTreeMap;
 
 use belay::{Leader, Replica};
-use cluster::{Api, Seen};
-use laws::Laws;
+use cluster::{Api, ClusterState};
+use invariants::Invariants;
 
 use crate::policy::OnFailure;
 use crate::view::hold::HoldSpec;
@@ -56,10 +56,10 @@ struct World {
     startup: Option<i64>,
     api: Api,
     /// The objects after every step so far. A cache can show any of these states.
-    history: Vec<Seen>,
+    history: Vec<ClusterState>,
     replicas: [Replica; 2],
     leaders: [Leader; 2],
-    laws: Laws,
+    invariants: Invariants,
 }
 
 impl World {
@@ -73,9 +73,9 @@ impl World {
             history: Vec::new(),
             replicas: Default::default(),
             leaders: Default::default(),
-            laws: Laws::default(),
+            invariants: Invariants::default(),
         };
-        world.see();
+        world.record_state();
         for _ in 0..6 {
             world.round();
         }
@@ -84,8 +84,8 @@ impl World {
     }
 
     /// Appends the current state to the history that caches read. Called after every step.
-    fn see(&mut self) {
-        self.history.push(self.api.seen(self.history.last()));
+    fn record_state(&mut self) {
+        self.history.push(self.api.state(self.history.last()));
         self.check();
     }
 

@@ -40,7 +40,7 @@ fn state(rule: &Rule, pod: &Json, owner: Option<&Json>, linked: &[Json], written
         controller: None,
         marks: BTreeMap::new(),
         managed: None,
-        object: rule.pod_fields.of(pod),
+        object: rule.pod_fields.project(pod),
     };
     let owner = owner.map(|owner| Owner {
         namespace: "ci".into(),
@@ -48,17 +48,17 @@ fn state(rule: &Rule, pod: &Json, owner: Option<&Json>, linked: &[Json], written
         uid: "2".into(),
         terminating: false,
         controller: None,
-        object: rule.owner_fields.of(owner),
+        object: rule.owner_fields.project(owner),
         written: written.iter().map(|(field, time)| ((*field).into(), at(time))).collect(),
     });
-    let linked: Vec<Json> = linked.iter().map(|pod| rule.linked_fields.of(pod)).collect();
+    let linked: Vec<Json> = linked.iter().map(|pod| rule.linked_fields.project(pod)).collect();
     let seen = StateInputs {
         pod: &pod,
-        owner: owner.as_ref().map_or(OwnerLookup::NotAsked, OwnerLookup::Owner),
+        owner: owner.as_ref().map_or(OwnerLookup::NotConfigured, OwnerLookup::Owner),
         linked: linked.iter().collect(),
     };
     let verdict = evaluate_state(rule, &seen, at("2026-09-20T10:00:00Z"));
-    assert!(!verdict.because.is_unknown(), "{:?}", verdict.because);
+    assert!(!verdict.reason.is_unknown(), "{:?}", verdict.reason);
     verdict.state
 }
 
@@ -67,7 +67,7 @@ fn running() -> Json {
 }
 
 #[test]
-fn every_rule_of_every_preset_compiles_and_has_a_name_of_its_own() {
+fn preset_rules_compile_and_have_unique_names() {
     let names: Vec<_> = preset_rules().iter().map(|written| rule(&written.name).spec.name).collect();
     assert!(names.len() >= PRESETS.len(), "{names:?}");
     let distinct: std::collections::BTreeSet<_> = names.iter().collect();
@@ -75,7 +75,7 @@ fn every_rule_of_every_preset_compiles_and_has_a_name_of_its_own() {
 }
 
 #[test]
-fn a_runner_is_busy_by_the_job_fields_of_any_version_and_by_its_jobs_own_pods() {
+fn arc_runner_is_busy_with_job_fields_or_linked_pods() {
     let rule = rule("arc-runner");
     let ready = |fields: Json| {
         let mut status = json!({"phase": "Running", "ready": true, "runnerId": 7, "runnerName": "a"});
@@ -112,7 +112,7 @@ fn a_runner_is_busy_by_the_job_fields_of_any_version_and_by_its_jobs_own_pods() 
 }
 
 #[test]
-fn a_runners_former_job_is_not_that_of_the_pod_that_was_made_again() {
+fn recreated_arc_runner_pod_ignores_previous_job() {
     let rule = rule("arc-runner");
     let owner = json!({"metadata": {"name": "a"}, "status": {
         "phase": "Running", "ready": true, "jobId": "0f9c", "jobRequestId": 12, "workflowRunId": 3}});
@@ -131,7 +131,7 @@ fn only_arc_retires_idle_owners() {
 }
 
 #[test]
-fn a_game_server_is_busy_from_its_allocation_to_its_end() {
+fn game_server_is_busy_from_allocation_until_shutdown() {
     let rule = rule("agones-gameserver");
     for (name, expected) in [
         ("", State::Idle),
@@ -158,7 +158,7 @@ fn a_game_server_is_busy_from_its_allocation_to_its_end() {
 }
 
 #[test]
-fn a_task_run_is_busy_until_its_condition_says_how_it_ended() {
+fn task_run_is_busy_until_it_succeeds_or_fails() {
     let rule = rule("tekton-taskrun");
     let with =
         |conditions: Json| json!({"metadata": {"name": "a"}, "status": {"podName": "a-pod", "conditions": conditions}});
@@ -178,7 +178,7 @@ fn a_task_run_is_busy_until_its_condition_says_how_it_ended() {
 }
 
 #[test]
-fn a_pod_that_was_made_for_one_job_is_busy_from_its_creation_to_its_end() {
+fn single_job_pod_is_busy_until_it_terminates() {
     for name in ["arc-job", "gitlab-runner-job", "buildkite-job", "argo-workflows-pod"] {
         let rule = rule(name);
         for (pod, expected) in [
@@ -196,7 +196,7 @@ fn a_pod_that_was_made_for_one_job_is_busy_from_its_creation_to_its_end() {
 }
 
 #[test]
-fn a_workflow_pod_is_done_when_argo_says_so_though_a_container_still_runs() {
+fn running_workflow_pod_is_done_when_labeled_completed() {
     let rule = rule("argo-workflows-pod");
     for (completed, expected) in [("false", State::Busy), ("true", State::Done)] {
         let labels = json!({"workflows.argoproj.io/workflow": "w", "workflows.argoproj.io/completed": completed});

@@ -7,11 +7,11 @@ pub const COST_ANNOTATION: &str = belay_core::annotations::DELETION_COST;
 
 /// The maximum magnitude of a cost that Belay writes. At -2^27, Karpenter would treat a pod as free to disrupt. See
 /// [`crate::cost`].
-pub const BOUND: i32 = 1 << 20;
+pub const MAX_COST_MAGNITUDE: i32 = 1 << 20;
 
 /// The cost of a pod that a Scale handover holds. The pod is deleted before any pod that has no cost or has a rank. No
 /// rank is this low, so the value also shows that a handover wrote it.
-pub const VICTIM: i32 = -BOUND;
+pub const HELD_POD_COST: i32 = -MAX_COST_MAGNITUDE;
 
 /// The state of a pod's deletion cost annotation, by owner.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub enum CostOwner {
     GivenUp,
     /// A Scale handover manages the annotation. The value is 0 if the annotation is missing. Ranking does not modify
     /// it, but does not treat it as a sign of another controller.
-    OtherPart(i32),
+    Handover(i32),
 }
 
 impl CostOwner {
@@ -45,8 +45,8 @@ impl CostOwner {
         match (ownership::holder(record, &key, present), present) {
             (Holder::Nobody, _) => Self::Absent,
             // Ranks are never this low, so a handover wrote the value and manages it.
-            (Holder::Belay, present) if written.and_then(parse_cost) == Some(VICTIM) => {
-                Self::OtherPart(if present.is_some() { VICTIM } else { 0 })
+            (Holder::Belay, present) if written.and_then(parse_cost) == Some(HELD_POD_COST) => {
+                Self::Handover(if present.is_some() { HELD_POD_COST } else { 0 })
             }
             (Holder::Belay, Some(present)) => Self::Ours(parse_cost(present).unwrap_or_default()),
             (Holder::Belay, None) => Self::Stripped(written.and_then(parse_cost).unwrap_or_default()),
@@ -60,7 +60,7 @@ impl CostOwner {
     /// Returns the value that Kubernetes sorts by.
     pub fn effective(self) -> i32 {
         match self {
-            Self::Ours(value) | Self::Theirs { value, .. } | Self::OtherPart(value) => value,
+            Self::Ours(value) | Self::Theirs { value, .. } | Self::Handover(value) => value,
             Self::Absent | Self::Stripped(_) | Self::GivenUp => 0,
         }
     }
@@ -69,13 +69,13 @@ impl CostOwner {
     pub fn written(self) -> Option<i32> {
         match self {
             Self::Ours(value) | Self::Stripped(value) => Some(value),
-            Self::Absent | Self::Theirs { .. } | Self::GivenUp | Self::OtherPart(_) => None,
+            Self::Absent | Self::Theirs { .. } | Self::GivenUp | Self::Handover(_) => None,
         }
     }
 
     /// Returns whether Belay can write a value.
-    pub fn is_open(self) -> bool {
-        !matches!(self, Self::Theirs { .. } | Self::GivenUp | Self::OtherPart(_))
+    pub fn is_writable(self) -> bool {
+        !matches!(self, Self::Theirs { .. } | Self::GivenUp | Self::Handover(_))
     }
 
     /// Returns whether the annotation or its ownership record needs an update for the `desired` value. This is true
@@ -86,7 +86,7 @@ impl CostOwner {
             Self::Ours(value) => desired != Some(value),
             Self::Stripped(_) => true,
             Self::Theirs { replaced, .. } => replaced,
-            Self::GivenUp | Self::OtherPart(_) => false,
+            Self::GivenUp | Self::Handover(_) => false,
         }
     }
 }
@@ -119,11 +119,11 @@ pub enum ScaleDownMark {
 impl ScaleDownMark {
     /// Determines the mark from the annotation's value and the record of what Belay wrote.
     pub fn read(cost: Option<&str>, record: &Record) -> Self {
-        let victim = record.written(&Key::annotation(COST_ANNOTATION)).and_then(parse_cost) == Some(VICTIM);
+        let victim = record.written(&Key::annotation(COST_ANNOTATION)).and_then(parse_cost) == Some(HELD_POD_COST);
         match (CostOwner::read(cost, record), victim) {
-            (CostOwner::OtherPart(_), true) if cost.is_none() => Self::Stripped,
-            (CostOwner::OtherPart(_), true) => Self::Lowest,
-            (CostOwner::Theirs { .. } | CostOwner::GivenUp | CostOwner::OtherPart(_), _) => Self::Taken,
+            (CostOwner::Handover(_), true) if cost.is_none() => Self::Stripped,
+            (CostOwner::Handover(_), true) => Self::Lowest,
+            (CostOwner::Theirs { .. } | CostOwner::GivenUp | CostOwner::Handover(_), _) => Self::Taken,
             (CostOwner::Absent | CostOwner::Ours(_) | CostOwner::Stripped(_), _) => Self::Free,
         }
     }

@@ -58,7 +58,7 @@ pub fn render(records: &[HandoverRecord]) -> String {
 }
 
 /// Appends a record, replacing any record for the same pod. Keeps the newest [`MAX_RECORDS`].
-pub fn with(records: &[HandoverRecord], new: HandoverRecord) -> Vec<HandoverRecord> {
+pub fn with_record(records: &[HandoverRecord], new: HandoverRecord) -> Vec<HandoverRecord> {
     let mut all: Vec<_> = records.iter().filter(|record| record.victim != new.victim).cloned().collect();
     all.push(new);
     let surplus = all.len().saturating_sub(MAX_RECORDS);

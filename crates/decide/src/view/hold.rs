@@ -94,7 +94,7 @@ pub struct WorkloadRef {
 }
 
 impl WorkloadRef {
-    pub fn of(workload: &DeploymentView) -> Self {
+    pub fn from_view(workload: &DeploymentView) -> Self {
         let group = workload.kind.api_version().split('/').next().unwrap_or_default().to_owned();
         Self { group, kind: workload.kind.as_str().to_owned(), name: workload.name.clone(), uid: workload.uid.clone() }
     }
@@ -220,7 +220,7 @@ impl Outcome {
 impl HoldView {
     /// Returns whether this hold is for the given pod and reason. The hold's name is not enough, because it contains
     /// only part of the UID and could match another pod with the same name.
-    pub fn is_of(&self, reason: HoldReason, victim_uid: &str) -> bool {
+    pub fn is_for(&self, reason: HoldReason, victim_uid: &str) -> bool {
         self.spec.reason == reason && self.spec.victim_uid == victim_uid
     }
 

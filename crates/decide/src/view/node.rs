@@ -33,7 +33,7 @@ pub enum Preemption {
 impl Preemption {
     /// Parses a message such as `Preempt Scheduled: Sat, 01 Aug 2026 05:41:02 GMT. For more information…`. An empty
     /// message is treated as a preemption.
-    pub fn read(message: &str) -> Self {
+    pub fn parse(message: &str) -> Self {
         let message = message.trim();
         if !message.is_empty() && !message.starts_with("Preempt") {
             return Self::Advisory;

@@ -19,7 +19,7 @@ pub const SURGE_LABEL: &str = "belay.dev/surge";
 
 /// Twice the longest deadline. An older copy without a record was left by a downgrade of Belay, or comes from a manifest
 /// that was saved during a surge.
-const COPY_COUNTS_FOR: SignedDuration = SignedDuration::from_hours(48);
+const MAX_COPY_AGE: SignedDuration = SignedDuration::from_hours(48);
 
 /// The field that a surge raised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub enum RaisedField {
 }
 
 impl RaisedField {
-    fn word(self) -> &'static str {
+    fn as_str(self) -> &'static str {
         match self {
             Self::Replicas => "replicas",
             Self::Minimum => "minimum",
@@ -40,15 +40,15 @@ impl RaisedField {
 
     /// Formats the value of [`SURGE_LABEL`].
     pub fn label(self, record: &SurgeRecord) -> String {
-        format!("{}.{}.{}.{}.{}", self.word(), record.base, record.floor, record.surge, record.since.as_second())
+        format!("{}.{}.{}.{}.{}", self.as_str(), record.base, record.floor, record.surge, record.since.as_second())
     }
 
     /// Parses the label of the workload with this UID and revision. The result is a surge of the workload's own
     /// replicas that lists no held pods yet.
-    pub fn read(self, label: Option<&str>, workload: &str, revision: Option<u64>) -> Option<SurgeRecord> {
+    pub fn parse_label(self, label: Option<&str>, workload: &str, revision: Option<u64>) -> Option<SurgeRecord> {
         let parts: Vec<&str> = label?.split('.').collect();
         let [of, base, floor, surge, since] = parts.as_slice() else { return None };
-        let base = base.parse().ok().filter(|_| *of == self.word())?;
+        let base = base.parse().ok().filter(|_| *of == self.as_str())?;
         let record = SurgeRecord {
             workload: workload.to_owned(),
             original: Some(base),
@@ -61,12 +61,12 @@ impl RaisedField {
             revision,
             renewed: false,
         };
-        is_ours(&record).then_some(record)
+        is_valid(&record).then_some(record)
     }
 }
 
 /// Determines the surge of a workload's `spec.replicas` from its record and its copy, at the given revision.
-pub fn of_workload(
+pub fn resolve(
     record: Option<SurgeRecord>,
     copy: Option<SurgeRecord>,
     revision: Option<u64>,
@@ -80,14 +80,14 @@ pub fn of_workload(
             if is_newer || label(one) == label(other) { record } else { copy }
         }
         // `rollout undo` restored this record. It has raised nothing and must be removed.
-        (Some(old), None) if old.revision.is_some() && old.revision != revision => Some(old.void()),
+        (Some(old), None) if old.revision.is_some() && old.revision != revision => Some(old.cleared()),
         _ => record.or(copy.map(|copy| from_copy_only(copy, now))),
     }
 }
 
 /// Interprets a copy that has no record. A copy that is too old has raised nothing and must be removed.
 pub fn from_copy_only(copy: SurgeRecord, now: Timestamp) -> SurgeRecord {
-    if now.duration_since(copy.since) > COPY_COUNTS_FOR { copy.void() } else { copy }
+    if now.duration_since(copy.since) > MAX_COPY_AGE { copy.cleared() } else { copy }
 }
 
 /// The state of one surge.
@@ -129,26 +129,26 @@ pub struct SurgeRecord {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// The count is raised. [`SurgeRecord::grown`] and [`SurgeRecord::lowered`] change the amount.
-    RaisedField,
+    Raised,
     /// Another client set the count, and Belay [raised it again](SurgeRecord::renewed). There is no third attempt.
     Renewed,
     /// The original count is restored, by the last [`SurgeRecord::lowered`] or by [`SurgeRecord::cleared`]. The record
     /// remains until the released pods are gone.
-    PutBack,
+    Restored,
 }
 
 impl SurgeRecord {
     pub fn stage(&self) -> Stage {
         match (self.surge > 0, self.renewed) {
-            (true, false) => Stage::RaisedField,
+            (true, false) => Stage::Raised,
             (true, true) => Stage::Renewed,
-            (false, _) => Stage::PutBack,
+            (false, _) => Stage::Restored,
         }
     }
 
     /// Returns whether the surge currently adds replicas.
     pub fn is_raised(&self) -> bool {
-        self.stage() != Stage::PutBack
+        self.stage() != Stage::Restored
     }
 
     /// Returns the record with `surge` added replicas for the `awaited` pods.
@@ -171,7 +171,7 @@ impl SurgeRecord {
 
     /// Returns a record that adds no replicas and is ready to be removed.
     #[must_use]
-    pub fn void(&self) -> Self {
+    pub fn cleared(&self) -> Self {
         Self { surge: 0, awaited: Vec::new(), released: Vec::new(), ..self.clone() }
     }
 
@@ -181,7 +181,7 @@ impl SurgeRecord {
     }
 
     /// Returns the value written to the scaled field.
-    pub fn number(&self) -> Option<i32> {
+    pub fn field_value(&self) -> Option<i32> {
         if self.is_raised() { Some(self.raised()) } else { self.original }
     }
 }
@@ -191,10 +191,10 @@ impl SurgeRecord {
 /// Numbers that Belay never writes are also invalid. Applying them would either be rejected by the API server forever,
 /// or "restore" a value that was never set.
 pub fn parse(annotation: Option<&str>) -> Option<SurgeRecord> {
-    serde_json::from_str(annotation?).ok().filter(is_ours)
+    serde_json::from_str(annotation?).ok().filter(is_valid)
 }
 
-fn is_ours(record: &SurgeRecord) -> bool {
+fn is_valid(record: &SurgeRecord) -> bool {
     record.base >= 1
         && (1..=record.base).contains(&record.floor)
         && record.surge >= 0

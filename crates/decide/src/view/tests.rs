@@ -3,7 +3,7 @@ use crate::ownership::Record;
 use IntOrPercent::{Int, Percent};
 
 #[test]
-fn missing_pods_resolve_as_the_deployment_controller_resolves_them() {
+fn max_unavailable_matches_the_deployment_controller() {
     let table = [
         ("the default of 25% and 25% surges for one replica", Percent(25), Percent(25), 1, 0),
         ("the default allows one of four", Percent(25), Percent(25), 4, 1),
@@ -15,13 +15,13 @@ fn missing_pods_resolve_as_the_deployment_controller_resolves_them() {
     ];
     for (name, max_surge, max_unavailable, replicas, expected) in table {
         let strategy = Strategy::RollingUpdate { max_surge, max_unavailable };
-        assert_eq!(strategy.max_missing(replicas), Some(expected), "{name}");
+        assert_eq!(strategy.max_unavailable_pods(replicas), Some(expected), "{name}");
     }
-    assert_eq!(Strategy::Recreate.max_missing(1), None);
+    assert_eq!(Strategy::Recreate.max_unavailable_pods(1), None);
 }
 
 #[test]
-fn a_mark_is_ours_only_where_the_record_says_so() {
+fn scale_down_mark_requires_an_ownership_record() {
     let victim = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":"-1048576"}"#));
     let ranked = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":"-7"}"#));
     let given_up = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":null}"#));

@@ -15,7 +15,7 @@ fn placed(pod: &str, on: &str) -> PodFit {
     PodFit { pod: pod.into(), fits: true, on: Some(on.into()), devices, pending_because, ..PodFit::default() }
 }
 
-fn left(pod: &str, message: &str) -> PodFit {
+fn unplaced(pod: &str, message: &str) -> PodFit {
     PodFit { pod: pod.into(), because: because(message), ..PodFit::default() }
 }
 
@@ -32,8 +32,8 @@ fn text(pods: Vec<PodFit>) -> String {
 }
 
 #[test]
-fn the_first_line_is_the_answer() {
-    let (here, new, not) = (placed("ml/a", "node-a"), placed("ml/b", "gpu (new 1)"), left("ml/c", "no"));
+fn first_line_is_the_verdict() {
+    let (here, new, not) = (placed("ml/a", "node-a"), placed("ml/b", "gpu (new 1)"), unplaced("ml/c", "no"));
     let bound = PodFit { bound: true, ..here.clone() };
     let table: [(&[&PodFit], &str); 9] = [
         (&[], "No pods to schedule"),
@@ -52,9 +52,9 @@ fn the_first_line_is_the_answer() {
 }
 
 #[test]
-fn ten_thousand_pods_are_told_on_one_screen() {
+fn ten_thousand_pods_fit_on_one_screen() {
     let pod = |number: usize| match number % 10 {
-        0 => left(&format!("ml/huge-{number}"), &format!("volume huge-{number}-data is not there")),
+        0 => unplaced(&format!("ml/huge-{number}"), &format!("volume huge-{number}-data is not there")),
         1..4 => placed(&format!("ml/train-{number}-x7k2p"), &format!("gpu (new {number})")),
         _ => placed(&format!("shop/web-6bc5c68dcb-{number:05}"), &format!("node-{}", number % 100)),
     };
@@ -81,22 +81,22 @@ Existing nodes reject ml/train-1-x7k2p and 2999 more
 }
 
 #[test]
-fn pods_whose_reasons_differ_only_in_the_names_of_their_own_claims_stand_together() {
+fn reasons_differing_only_in_claim_names_are_grouped() {
     let table = [
         (("db-1", "data-db-0 is not there"), ("db-2", "data-db-1 is not there"), 1),
         (("web-x7k2p", "web-x7k2p-tmp is not there"), ("web-2bq9z", "web-2bq9z-tmp is not there"), 1),
         (("db-1", "2 are needed"), ("db-2", "4 are needed"), 2),
     ];
     for (one, other, groups) in table {
-        let text = text([one, other].map(|(pod, message)| left(&format!("ml/{pod}"), message)).into());
+        let text = text([one, other].map(|(pod, message)| unplaced(&format!("ml/{pod}"), message)).into());
         assert_eq!(text.matches("Cannot schedule").count(), groups, "{text}");
     }
 }
 
 #[test]
-fn of_pods_that_are_all_different_the_rest_is_counted() {
+fn groups_beyond_the_limit_are_counted() {
     let pod = |number: usize| match number % 2 {
-        0 => left(&format!("ml/p{number}"), &format!("{number} devices are needed")),
+        0 => unplaced(&format!("ml/p{number}"), &format!("{number} devices are needed")),
         _ => placed(&format!("ml/p{number}"), "node-a"),
     };
     let text = text((0..10_000).map(pod).collect());

@@ -14,7 +14,7 @@ use super::text::{amounts, cores, counted, memory, sum};
 const PARTS: f64 = 200.0;
 
 /// The minimum width at which a segment shows a label.
-const ROOM_FOR_NAME: i64 = 18;
+const MIN_LABEL_WIDTH: i64 = 18;
 
 /// Generates the CSS classes for all widths.
 pub(super) fn widths() -> String {
@@ -42,7 +42,7 @@ pub(super) struct StayingPod<'a> {
     pub(super) name: &'a str,
     pub(super) takes: Amounts,
     /// Whether this is a DaemonSet or static pod, which is deleted with its node.
-    pub(super) is_of_node: bool,
+    pub(super) is_daemon_or_static: bool,
 }
 
 #[derive(Debug)]
@@ -58,7 +58,7 @@ enum Kind<'a> {
     /// The number of pods that are too small to draw separately.
     Small(usize),
     /// The number of DaemonSet and static pods.
-    OfNode(usize),
+    DaemonOrStatic(usize),
 }
 
 /// The pods of one node, ready to be drawn.
@@ -76,16 +76,17 @@ impl<'a> Bar<'a> {
     }
 
     /// Adds pods that do not move. Pods that request less than the fraction `smallest` of the node are drawn as one.
-    pub(super) fn with(mut self, pods: &[StayingPod<'a>], smallest: f64) -> Self {
+    pub(super) fn with_staying(mut self, pods: &[StayingPod<'a>], smallest: f64) -> Self {
         let is_small = |pod: &StayingPod<'_>| {
             let has = self.has.unwrap_or_default();
             let share = |of: fn(Amounts) -> Quantity| of(pod.takes).milli() as f64 / of(has).milli().max(1) as f64;
             share(|amounts| amounts.cpu).max(share(|amounts| amounts.memory)) < smallest
         };
-        let (of_node, own): (Vec<StayingPod<'a>>, Vec<StayingPod<'a>>) = pods.iter().partition(|pod| pod.is_of_node);
+        let (of_node, own): (Vec<StayingPod<'a>>, Vec<StayingPod<'a>>) =
+            pods.iter().partition(|pod| pod.is_daemon_or_static);
         let (small, large): (Vec<StayingPod<'a>>, Vec<StayingPod<'a>>) = own.into_iter().partition(is_small);
         self.pieces.extend(large.into_iter().map(|pod| Piece { kind: Kind::Pod(pod.name), takes: pod.takes }));
-        for (kind, pods) in [(Kind::Small(small.len()), small), (Kind::OfNode(of_node.len()), of_node)] {
+        for (kind, pods) in [(Kind::Small(small.len()), small), (Kind::DaemonOrStatic(of_node.len()), of_node)] {
             if !pods.is_empty() {
                 self.pieces.push(Piece { kind, takes: sum(pods.iter().map(|pod| pod.takes)) });
             }
@@ -94,7 +95,7 @@ impl<'a> Bar<'a> {
     }
 
     /// Adds pods that move.
-    pub(super) fn moving(mut self, pods: &[Moved<'a>]) -> Self {
+    pub(super) fn with_moved(mut self, pods: &[Moved<'a>]) -> Self {
         self.pieces.extend(pods.iter().map(|pod| Piece { kind: Kind::Moved(*pod), takes: pod.takes }));
         self
     }
@@ -160,11 +161,11 @@ impl<'a> Piece<'a> {
                 let pods = counted(pods, "small pod", "small pods");
                 ("i", title(&pods), None, Some(pods.into()))
             }
-            Kind::OfNode(pods) => {
+            Kind::DaemonOrStatic(pods) => {
                 ("s", title(&counted(pods, "DaemonSet or static pod", "DaemonSet or static pods")), None, None)
             }
         };
-        let label = label.filter(|_| by_cpu.max(by_memory) >= ROOM_FOR_NAME);
+        let label = label.filter(|_| by_cpu.max(by_memory) >= MIN_LABEL_WIDTH);
         Segment { element, by_cpu, by_memory, title, number, label }
     }
 }

@@ -9,14 +9,14 @@ use super::bar::{Moved, StayingPod};
 
 /// The nodes, and the pods that have moved to them so far.
 #[derive(Debug)]
-pub(super) struct Stage<'a> {
-    nodes: BTreeMap<&'a str, Place<'a>>,
+pub(super) struct NodeStates<'a> {
+    nodes: BTreeMap<&'a str, NodeState<'a>>,
 }
 
 #[derive(Debug)]
-struct Place<'a> {
+struct NodeState<'a> {
     node: &'a NodePicture,
-    came: Vec<Moved<'a>>,
+    arrived: Vec<Moved<'a>>,
     is_changed: bool,
 }
 
@@ -26,11 +26,11 @@ pub(super) struct Change<'a> {
     /// The pods that move, ordered by number.
     pub(super) moves: Vec<Move<'a>>,
     /// The nodes that are removed.
-    pub(super) going: Vec<Changed<'a>>,
+    pub(super) going: Vec<ChangedNode<'a>>,
     /// The pods that move to the replacement node.
     pub(super) to_new: Vec<Moved<'a>>,
     /// The existing nodes that receive pods, those with the most pods first.
-    pub(super) taking: Vec<Changed<'a>>,
+    pub(super) taking: Vec<ChangedNode<'a>>,
 }
 
 /// A pod that moves, with its source and destination nodes.
@@ -43,7 +43,7 @@ pub(super) struct Move<'a> {
 
 /// A node that a command removes or moves pods to.
 #[derive(Debug)]
-pub(super) struct Changed<'a> {
+pub(super) struct ChangedNode<'a> {
     pub(super) node: &'a NodePicture,
     /// Pods that do not move.
     pub(super) standing: Vec<StayingPod<'a>>,
@@ -51,14 +51,14 @@ pub(super) struct Changed<'a> {
     pub(super) moved: Vec<Moved<'a>>,
 }
 
-impl<'a> Stage<'a> {
+impl<'a> NodeStates<'a> {
     pub(super) fn new(nodes: &'a [NodePicture]) -> Self {
-        let place = |node: &'a NodePicture| (&*node.name, Place { node, came: Vec::new(), is_changed: false });
+        let place = |node: &'a NodePicture| (&*node.name, NodeState { node, arrived: Vec::new(), is_changed: false });
         Self { nodes: nodes.iter().map(place).collect() }
     }
 
     /// Applies a command and returns its effects.
-    pub(super) fn carry_out(&mut self, command: &'a CommandReport) -> Change<'a> {
+    pub(super) fn apply(&mut self, command: &'a CommandReport) -> Change<'a> {
         let moves = self.moves(command);
         let mut by_source: BTreeMap<&str, Vec<Moved<'a>>> = BTreeMap::new();
         let mut by_target: BTreeMap<&str, Vec<Moved<'a>>> = BTreeMap::new();
@@ -78,7 +78,7 @@ impl<'a> Stage<'a> {
                 None => to_new.extend(moved.iter().copied()),
             }
             if let Some(place) = self.nodes.get_mut(name) {
-                place.came.extend(moved);
+                place.arrived.extend(moved);
             }
         }
         taking.sort_by_key(|changed| std::cmp::Reverse(changed.moved.len()));
@@ -91,15 +91,15 @@ impl<'a> Stage<'a> {
     }
 
     /// Returns the allocatable resources of an existing node with this instance type.
-    pub(super) fn size_of(&self, instance_type: &str) -> Option<Amounts> {
+    pub(super) fn allocatable_of(&self, instance_type: &str) -> Option<Amounts> {
         let is_one = |node: &&NodePicture| node.instance_type.as_deref() == Some(instance_type);
-        self.nodes.values().map(|place| place.node).find(is_one).map(|node| node.has)
+        self.nodes.values().map(|place| place.node).find(is_one).map(|node| node.allocatable)
     }
 
     fn moves(&self, command: &'a CommandReport) -> Vec<Move<'a>> {
         let mut sizes: HashMap<&str, Amounts> = HashMap::new();
         for place in command.nodes.iter().filter_map(|name| self.nodes.get(&**name)) {
-            sizes.extend(place.node.pods.iter().map(|pod| (&*pod.name, pod.takes)));
+            sizes.extend(place.node.pods.iter().map(|pod| (&*pod.name, pod.requests)));
         }
         let numbered = (1..).zip(&command.moves);
         let moves = numbered.map(|(number, one)| Move {
@@ -111,14 +111,18 @@ impl<'a> Stage<'a> {
     }
 
     /// Marks a node as changed by these moves. Returns `None` for a node that does not exist yet.
-    fn change(&mut self, name: &str, moved: Vec<Moved<'a>>) -> Option<Changed<'a>> {
+    fn change(&mut self, name: &str, moved: Vec<Moved<'a>>) -> Option<ChangedNode<'a>> {
         let place = self.nodes.get_mut(name)?;
         place.is_changed = true;
         let is_moved: std::collections::HashSet<&str> = moved.iter().map(|pod| pod.name).collect();
-        let own =
-            place.node.pods.iter().map(|pod| StayingPod { name: &pod.name, takes: pod.takes, is_of_node: pod.stays });
-        let came = place.came.iter().map(|pod| StayingPod { name: pod.name, takes: pod.takes, is_of_node: false });
+        let own = place.node.pods.iter().map(|pod| StayingPod {
+            name: &pod.name,
+            takes: pod.requests,
+            is_daemon_or_static: pod.is_node_bound,
+        });
+        let came =
+            place.arrived.iter().map(|pod| StayingPod { name: pod.name, takes: pod.takes, is_daemon_or_static: false });
         let standing = own.chain(came).filter(|pod| !is_moved.contains(pod.name)).collect();
-        Some(Changed { node: place.node, standing, moved })
+        Some(ChangedNode { node: place.node, standing, moved })
     }
 }

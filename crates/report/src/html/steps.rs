@@ -4,8 +4,8 @@ use belay_simulate::NodePicture;
 use belay_simulate::plan::{CommandReport, ReplacementReport};
 
 use super::bar::{Bar, Moved};
-use super::stage::{Changed, Move, Stage};
-use super::text::{counted, some_of};
+use super::stage::{ChangedNode, Move, NodeStates};
+use super::text::{abbreviated_list, counted};
 
 /// The number of removed nodes, and of destination nodes, that are initially visible. The rest are collapsed.
 const DRAWN: usize = 12;
@@ -14,7 +14,7 @@ const DRAWN: usize = 12;
 pub(super) const LISTED: usize = 12;
 
 /// The maximum number of pools listed for a step, and of instance types listed for a new node.
-const NAMED: usize = 5;
+const MAX_LISTED_NAMES: usize = 5;
 
 /// Pods that request less than this fraction of their node are drawn as one.
 const SMALLEST: f64 = 0.02;
@@ -50,10 +50,10 @@ pub(super) struct Node<'a> {
 }
 
 /// Applies the commands to `stage` in order, and describes each.
-pub(super) fn steps<'a>(commands: &[&'a CommandReport], stage: &mut Stage<'a>) -> Vec<Step<'a>> {
+pub(super) fn steps<'a>(commands: &[&'a CommandReport], stage: &mut NodeStates<'a>) -> Vec<Step<'a>> {
     let mut drawn = 0;
     let step = |(number, &command): (usize, &&'a CommandReport)| {
-        let change = stage.carry_out(command);
+        let change = stage.apply(command);
         let is_open = drawn < DRAWN;
         drawn += change.going.len() + change.taking.len();
         Step {
@@ -89,45 +89,45 @@ impl<'a> FromIterator<Node<'a>> for Group<'a> {
 fn title(command: &CommandReport, step: Option<usize>) -> String {
     let step = step.map_or(String::new(), |step| format!("{step}. "));
     let nodes = counted(command.nodes.len(), "node", "nodes");
-    let pools = some_of(&command.node_pools, NAMED, "pools");
+    let pools = abbreviated_list(&command.node_pools, MAX_LISTED_NAMES, "pools");
     let by = if command.replacement.is_some() { " with a new node" } else { "" };
     format!("{step}{} {nodes} in {pools}{by}", command.decision)
 }
 
-fn removed<'a>(Changed { node, standing, moved }: &Changed<'a>) -> Node<'a> {
+fn removed<'a>(ChangedNode { node, standing, moved }: &ChangedNode<'a>) -> Node<'a> {
     Node {
         class: "goes",
         name: node.name.clone(),
         tag: "removed".to_owned(),
         about: about(node),
-        before: Some(Bar::new(Some(node.has)).moving(moved).with(standing, SMALLEST)),
+        before: Some(Bar::new(Some(node.allocatable)).with_moved(moved).with_staying(standing, SMALLEST)),
         after: None,
     }
 }
 
-fn destination<'a>(Changed { node, standing, moved }: &Changed<'a>) -> Node<'a> {
-    let before = || Bar::new(Some(node.has)).with(standing, SMALLEST);
+fn destination<'a>(ChangedNode { node, standing, moved }: &ChangedNode<'a>) -> Node<'a> {
+    let before = || Bar::new(Some(node.allocatable)).with_staying(standing, SMALLEST);
     Node {
         class: "takes",
         name: node.name.clone(),
         tag: format!("receives {}", counted(moved.len(), "pod", "pods")),
         about: about(node),
         before: Some(before()),
-        after: Some(before().moving(moved)),
+        after: Some(before().with_moved(moved)),
     }
 }
 
-fn added<'a>(replacement: &ReplacementReport, pods: &[Moved<'a>], stage: &Stage<'_>) -> Node<'a> {
-    let types = some_of(&replacement.instance_types, NAMED, "types");
+fn added<'a>(replacement: &ReplacementReport, pods: &[Moved<'a>], stage: &NodeStates<'_>) -> Node<'a> {
+    let types = abbreviated_list(&replacement.instance_types, MAX_LISTED_NAMES, "types");
     // Estimate the size from an existing node of the cheapest instance type.
-    let has = replacement.instance_types.first().and_then(|first| stage.size_of(first));
+    let has = replacement.instance_types.first().and_then(|first| stage.allocatable_of(first));
     Node {
         class: "comes",
         name: format!("{} (new 1)", replacement.node_pool),
         tag: "new".to_owned(),
         about: [types, replacement.zones.join(" or "), replacement.capacity_types.join(" or ")].join(", "),
         before: None,
-        after: Some(Bar::new(has).moving(pods)),
+        after: Some(Bar::new(has).with_moved(pods)),
     }
 }
 

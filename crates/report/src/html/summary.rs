@@ -8,7 +8,7 @@ use belay_simulate::{Amounts, NodePicture, Quantity};
 use super::text::{counted, number, percent};
 
 /// The hours per month that cloud price lists use: one twelfth of a year.
-const HOURS_OF_A_MONTH: f64 = 730.0;
+const HOURS_PER_MONTH: f64 = 730.0;
 
 /// The top of the page.
 pub(super) struct Summary {
@@ -48,8 +48,8 @@ fn facts(commands: &[&CommandReport], nodes: &[NodePicture]) -> Vec<(String, Str
     fact(&number(stay), if stay == 1 { "node remains" } else { "nodes remain" });
     // Utilization is omitted if there is a new node, because its size is unknown here.
     if new == 0 {
-        fact(&use_of(nodes, &gone, |amounts| amounts.cpu), "of CPU requested");
-        fact(&use_of(nodes, &gone, |amounts| amounts.memory), "of memory requested");
+        fact(&utilization(nodes, &gone, |amounts| amounts.cpu), "of CPU requested");
+        fact(&utilization(nodes, &gone, |amounts| amounts.memory), "of memory requested");
     }
     facts
 }
@@ -64,22 +64,22 @@ fn savings(commands: &[&CommandReport]) -> (String, String) {
     } else if known.len() < commands.len() {
         (figure, "or more saved per hour (some prices are unknown)".to_owned())
     } else {
-        (figure, format!("saved per hour, {} per month", number((sum * HOURS_OF_A_MONTH) as usize)))
+        (figure, format!("saved per hour, {} per month", number((sum * HOURS_PER_MONTH) as usize)))
     }
 }
 
 /// Formats requests as a percentage of allocatable, before and after the nodes are removed.
-fn use_of(nodes: &[NodePicture], gone: &BTreeSet<&str>, of: fn(Amounts) -> Quantity) -> String {
+fn utilization(nodes: &[NodePicture], gone: &BTreeSet<&str>, of: fn(Amounts) -> Quantity) -> String {
     let (mut asked, mut has, mut asked_then, mut has_then) = (0.0, 0.0, 0.0, 0.0);
     for node in nodes {
         let goes = gone.contains(&*node.name);
-        let size = of(node.has).milli() as f64;
+        let size = of(node.allocatable).milli() as f64;
         has += size;
         has_then += if goes { 0.0 } else { size };
         for pod in &node.pods {
-            let amount = of(pod.takes).milli() as f64;
+            let amount = of(pod.requests).milli() as f64;
             asked += amount;
-            asked_then += if goes && pod.stays { 0.0 } else { amount };
+            asked_then += if goes && pod.is_node_bound { 0.0 } else { amount };
         }
     }
     let (now, then) = (percent(asked, has), percent(asked_then, has_then));

@@ -32,7 +32,7 @@ fn markup(page: &str) -> [usize; 4] {
 
 /// The browser tests (`tests/suites/page`) load these files. They also serve as examples.
 #[test]
-fn the_pages_that_the_browser_shows_are_as_they_would_be_written_now() {
+fn golden_pages_are_up_to_date() {
     for (name, before) in [("usual", ""), ("hostile", HOSTILE)] {
         let file = belay_testing::repository().join(format!("tests/suites/page/pages/{name}.html"));
         let expected = rendered(&Sample(before));
@@ -46,7 +46,7 @@ fn the_pages_that_the_browser_shows_are_as_they_would_be_written_now() {
 
 proptest! {
     #[test]
-    fn no_text_of_anybody_is_markup(text in "[<>\"'&/!= a-z\\PC]{0,20}") {
+    fn escaped_text_contains_no_markup(text in "[<>\"'&/!= a-z\\PC]{0,20}") {
         let escaped = escape(&text);
         prop_assert_eq!(markup(&escaped), [0; 4]);
         // Invisible characters become escape sequences, which do not round-trip.
@@ -60,18 +60,18 @@ proptest! {
 }
 
 #[test]
-fn every_text_of_somebody_elses_is_escaped_wherever_it_stands() {
+fn all_untrusted_text_is_escaped() {
     assert_eq!(markup(&rendered(&Sample(HOSTILE))), markup(&rendered(&Sample(""))));
 }
 
 #[test]
-fn what_cannot_be_seen_is_shown() {
+fn invisible_characters_are_escaped() {
     let shown = escape("a\u{202e}b\u{200b}\u{0}\n");
     assert_eq!(shown, r"a\u{202e}b\u{200b}\u{0}\u{a}");
 }
 
 #[test]
-fn where_nothing_can_go_the_diagnosis_comes_first() {
+fn diagnosis_comes_first_if_no_node_can_be_removed() {
     let plan = Plan { command: None, further: Vec::new(), ..Sample("").plan() };
     let page = page(&plan, &Sample("").nodes()).unwrap();
     let place = |text: &str| page.find(text).unwrap();
@@ -81,7 +81,7 @@ fn where_nothing_can_go_the_diagnosis_comes_first() {
 }
 
 #[test]
-fn a_plan_without_nodes_is_a_page_too() {
+fn plan_without_nodes_renders() {
     let plan = Plan {
         command: None,
         further: Vec::new(),
@@ -95,7 +95,7 @@ fn a_plan_without_nodes_is_a_page_too() {
 }
 
 #[test]
-fn amounts_are_written_for_people() {
+fn amounts_are_human_readable() {
     let table = [(0, "0"), (5, "0.005"), (500, "0.5"), (3920, "3.92"), (64000, "64")];
     for (milli, expected) in table {
         assert_eq!(text::cores(Quantity::from_milli(milli)), expected);

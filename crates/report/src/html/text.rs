@@ -45,7 +45,7 @@ pub(super) fn number(count: usize) -> String {
 }
 
 /// Lists the first `most` names and counts the rest.
-pub(super) fn some_of(names: &[String], most: usize, what: &str) -> String {
+pub(super) fn abbreviated_list(names: &[String], most: usize, what: &str) -> String {
     match names.len().saturating_sub(most) {
         0 => names.join(", "),
         more => format!("{} and {} more {what}", names[..most].join(", "), number(more)),

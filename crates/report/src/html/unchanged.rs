@@ -6,7 +6,7 @@ use belay_simulate::plan::Excluded;
 use belay_simulate::{NodePicture, Reason};
 
 use super::bar::{Bar, StayingPod};
-use super::stage::Stage;
+use super::stage::NodeStates;
 
 /// Pods that request less than this fraction of their node are drawn as one. This view only needs the large pods.
 const SMALLEST: f64 = 0.1;
@@ -29,13 +29,16 @@ pub(super) struct Row<'a> {
 }
 
 impl<'a> Unchanged<'a> {
-    pub(super) fn new(stage: &'a Stage<'a>, excluded: &[Excluded]) -> Self {
+    pub(super) fn new(stage: &'a NodeStates<'a>, excluded: &[Excluded]) -> Self {
         let reasons: HashMap<&str, Reason> = excluded.iter().map(|one| (&*one.node, one.reason)).collect();
         let mut pools: BTreeMap<Option<&str>, Vec<Row<'a>>> = BTreeMap::new();
         for node in stage.unchanged() {
-            let pods =
-                node.pods.iter().map(|pod| StayingPod { name: &pod.name, takes: pod.takes, is_of_node: pod.stays });
-            let bar = Bar::new(Some(node.has)).with(&pods.collect::<Vec<_>>(), SMALLEST);
+            let pods = node.pods.iter().map(|pod| StayingPod {
+                name: &pod.name,
+                takes: pod.requests,
+                is_daemon_or_static: pod.is_node_bound,
+            });
+            let bar = Bar::new(Some(node.allocatable)).with_staying(&pods.collect::<Vec<_>>(), SMALLEST);
             let row = Row { node, excluded: reasons.get(&*node.name).copied(), bar };
             pools.entry(node.pool.as_deref()).or_default().push(row);
         }

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use belay_simulate::Reason;
 use belay_simulate::plan::{Excluded, LaneReport, LaneResult, Obstacle};
 
-use super::text::{number, some_of};
+use super::text::{abbreviated_list, number};
 
 /// The maximum number of obstacles shown for a lane, smallest sets first. The rest are counted by reason.
 const MAX_SHOWN: usize = 20;
 
 /// The maximum number of nodes listed for a set.
-const NAMED: usize = 5;
+const MAX_LISTED_NODES: usize = 5;
 
 /// The lanes are initially expanded if there are at most this many.
 const UNFOLDED: usize = 3;
@@ -72,7 +72,7 @@ impl Lane<'_> {
 
 /// Lists the first nodes of the set that the obstacle blocks.
 pub(super) fn nodes_of(obstacle: &Obstacle) -> String {
-    some_of(&obstacle.nodes, NAMED, "nodes")
+    abbreviated_list(&obstacle.nodes, MAX_LISTED_NODES, "nodes")
 }
 
 /// Groups the excluded nodes by reason, the most common reason first.

@@ -4,9 +4,9 @@ const LONG: &str = "a reason that takes more room than there is in a terminal of
 
 fn rows() -> Vec<Row> {
     vec![
-        Row::of(["Karpenter", "Stays"]).note(LONG),
-        Row::of(["kubectl drain", "Waits"]).note("short").toned(1, Tone::Waiting),
-        Row::of(["deletion", "Goes"]),
+        Row::new(["Karpenter", "Stays"]).note(LONG),
+        Row::new(["kubectl drain", "Waits"]).note("short").with_tone(1, Tone::Waiting),
+        Row::new(["deletion", "Goes"]),
     ]
 }
 
@@ -26,7 +26,7 @@ fn without_a_terminal_each_row_is_one_line() {
 }
 
 #[test]
-fn on_a_narrower_terminal_long_reasons_have_lines_of_their_own() {
+fn narrow_terminal_moves_long_notes_to_separate_lines() {
     let expected = "  WHO            POD
   Karpenter      Stays
     a reason that takes more room than there is in a
@@ -41,12 +41,12 @@ fn on_a_narrower_terminal_long_reasons_have_lines_of_their_own() {
 #[test]
 fn cells_that_do_not_fit_are_stacked() {
     let key = "annotation cluster-autoscaler.kubernetes.io/safe-to-evict";
-    let found = table(Some(60), false, &[Row::of([key, "false", "Belay"]).note("about to be true")]);
+    let found = table(Some(60), false, &[Row::new([key, "false", "Belay"]).note("about to be true")]);
     assert_eq!(found, format!("  {key}\n    false  Belay\n    about to be true\n"));
 }
 
 #[test]
-fn colour_moves_no_column_and_is_nowhere_unless_asked_for() {
+fn color_is_opt_in_and_preserves_alignment() {
     let plain = table(None, false, &rows());
     assert!(!plain.contains('\u{1b}'), "{plain:?}");
     let coloured = table(None, true, &rows());
@@ -55,14 +55,14 @@ fn colour_moves_no_column_and_is_nowhere_unless_asked_for() {
 }
 
 #[test]
-fn control_characters_are_shown_and_not_obeyed() {
+fn control_characters_are_escaped() {
     let evil = "\u{1b}]0;title\u{7}\u{9b}31m\r\nWebhook: reached";
     let mut page = Page::new(Some(60), true);
     page.heading("Pod", evil);
     page.verdict("Evictions:", evil, Tone::Good, evil);
     page.line(2, evil);
     page.problem(evil);
-    page.table(&["KEY"], "NOTE", &[Row::of([evil]).note(evil)]);
+    page.table(&["KEY"], "NOTE", &[Row::new([evil]).note(evil)]);
     let allowed = ["\u{1b}[1m", "\u{1b}[31m", "\u{1b}[32m", "\u{1b}[0m"];
     let rest = allowed.iter().fold(page.text().to_owned(), |text, code| text.replace(code, ""));
     assert!(rest.chars().all(|letter| letter == '\n' || !letter.is_control()), "{rest:?}");
@@ -71,12 +71,12 @@ fn control_characters_are_shown_and_not_obeyed() {
 }
 
 #[test]
-fn nothing_is_written_of_a_table_without_rows() {
+fn empty_table_writes_nothing() {
     assert_eq!(table(None, true, &[]), "");
 }
 
 #[test]
-fn a_word_that_is_longer_than_the_line_stays_whole() {
+fn long_word_is_not_split() {
     assert_eq!(wrap("a bb cccccc d", Some(4)), ["a bb", "cccccc", "d"]);
     assert_eq!(wrap("a bb", None), ["a bb"]);
     assert_eq!(wrap("", Some(4)), [""]);

@@ -19,7 +19,7 @@ fn text(report: &TemplateReport) -> String {
 }
 
 #[test]
-fn a_template_says_first_what_is_free_and_has_like_devices_in_one_row() {
+fn template_shows_free_capacity_first_and_groups_devices() {
     let monitor = TemplatePod {
         pod: "nvidia/monitor".into(),
         source: PodSource::DaemonSet,
@@ -83,6 +83,6 @@ Cannot be predicted for new nodes
 }
 
 #[test]
-fn who_has_no_pools_is_told_what_to_ask_instead() {
+fn report_without_pools_suggests_alternatives() {
     assert!(text(&TemplateReport::default()).contains("Specify a node name, or set --group-label"));
 }

@@ -22,14 +22,14 @@ pub(super) struct Admission {
 impl Admission {
     /// Applies defaults and admission plugins to a pod that is created in `namespace`.
     pub(super) fn admit(&mut self, namespace: &str, spec: &mut PodSpec) {
-        default(spec);
-        self.limit(namespace, spec);
+        apply_defaults(spec);
+        self.apply_limit_ranges(namespace, spec);
         self.add_runtime_class(spec);
         self.add_priority(spec);
     }
 
     /// Applies LimitRange defaults. For each resource, the first range wins (`plugin/pkg/admission/limitranger`).
-    fn limit(&mut self, namespace: &str, spec: &mut PodSpec) {
+    fn apply_limit_ranges(&mut self, namespace: &str, spec: &mut PodSpec) {
         let lacks = |container: &mut Container| {
             ["cpu", "memory"].iter().any(|name| !container.resources.requests.contains_key(*name))
         };
@@ -41,7 +41,7 @@ impl Admission {
             // Each field is the fallback for the previous one
             // (`pkg/apis/core/v1/defaults.go`, `SetDefaults_LimitRangeItem`).
             for amounts in [&item.default_request, &item.default, &item.max, &item.min] {
-                containers(spec).for_each(|container| fill(&mut container.resources.requests, amounts));
+                containers(spec).for_each(|container| insert_missing(&mut container.resources.requests, amounts));
             }
         }
     }
@@ -53,7 +53,7 @@ impl Admission {
         }
         self.needed.insert(Kind::RuntimeClass);
         let Some(class) = self.runtime_classes.get(&spec.runtime_class_name) else { return };
-        fill(&mut spec.overhead, &class.overhead.pod_fixed);
+        insert_missing(&mut spec.overhead, &class.overhead.pod_fixed);
         for (key, value) in &class.scheduling.node_selector {
             spec.node_selector.entry(key.clone()).or_insert_with(|| value.clone());
         }
@@ -80,24 +80,24 @@ impl Admission {
 }
 
 /// Applies API defaults for requests and host ports (`pkg/apis/core/v1/defaults.go`, `SetDefaults_Pod`).
-fn default(spec: &mut PodSpec) {
+fn apply_defaults(spec: &mut PodSpec) {
     let is_on_host = spec.host_network;
     for container in containers(spec) {
-        fill(&mut container.resources.requests, &container.resources.limits);
+        insert_missing(&mut container.resources.requests, &container.resources.limits);
         for port in container.ports.iter_mut().filter(|port| is_on_host && port.host_port == 0) {
             port.host_port = port.container_port;
         }
     }
     let mut limits = spec.resources.limits.clone();
     limits.retain(|name, _| containers(spec).all(|container| !container.resources.requests.contains_key(name)));
-    fill(&mut spec.resources.requests, &limits);
+    insert_missing(&mut spec.resources.requests, &limits);
 }
 
 fn containers(spec: &mut PodSpec) -> impl Iterator<Item = &mut Container> {
     spec.containers.iter_mut().chain(&mut spec.init_containers)
 }
 
-fn fill(amounts: &mut Resources, defaults: &Resources) {
+fn insert_missing(amounts: &mut Resources, defaults: &Resources) {
     for (name, amount) in defaults {
         amounts.entry(name.clone()).or_insert(*amount);
     }

@@ -3,25 +3,25 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use super::source::Source;
+use super::source::NodeSource;
 use crate::cluster::claims::{
-    ClaimKind, ClaimName, ClaimState, Devices, Held, HeldDevices, PodClaim, PodClaims, Reachable,
+    AllocatedClaim, AllocatedDevices, ClaimKind, ClaimName, ClaimState, Devices, PodClaim, PodClaims, Reachable,
 };
 use crate::cluster::daemons::Daemon;
 use crate::cluster::expression::Expression;
 use crate::cluster::shape::{NodeTerm, Shape};
 use crate::cluster::{Options, Pod, Resource, Selection};
-use crate::devices::{Catalog, Inventory, Spec, Usage};
+use crate::devices::{Catalog, ClaimSpecId, Inventory, Usage};
 use crate::fresh::DeviceObjects;
 use crate::ids::{IdVec, NodeId, PodId};
 use crate::names::{Name, Names};
 use crate::objects::{self, DeviceClass, DeviceTaintRule, Kind, ResourceClaim, ResourceClaimSpec};
 
 /// The inputs for building [`Devices`].
-pub(super) struct Maker<'a> {
+pub(super) struct DevicesBuilder<'a> {
     pub(super) objects: &'a DeviceObjects,
     pub(super) names: &'a mut Names,
-    pub(super) seen: &'a BTreeSet<Kind>,
+    pub(super) read_kinds: &'a BTreeSet<Kind>,
     pub(super) selection: &'a Selection,
     pub(super) shapes: &'a [Arc<Shape>],
     pub(super) resources: &'a [Name],
@@ -34,9 +34,9 @@ struct Lookups<'a> {
     claims: HashMap<(Name, Name), (u32, &'a ResourceClaim)>,
     templates: HashMap<(Name, Name), &'a ResourceClaimSpec>,
     /// The newest ResourceClaim created from each template.
-    made_of: HashMap<(Name, Name), &'a ResourceClaim>,
+    newest_by_template: HashMap<(Name, Name), &'a ResourceClaim>,
     /// Compiled specs, by the address of their source.
-    specs: HashMap<*const ResourceClaimSpec, Spec>,
+    specs: HashMap<*const ResourceClaimSpec, ClaimSpecId>,
     numbers: HashMap<PodClaims, u32>,
     /// Shared ResourceClaims whose reachable nodes are already computed.
     shared: BTreeSet<u32>,
@@ -51,12 +51,12 @@ enum TemplateFallback {
     IfUnread,
 }
 
-impl<'a> Maker<'a> {
+impl<'a> DevicesBuilder<'a> {
     /// Builds the devices, and sets each pod's and daemon's index into `Devices::pod_claims`.
-    pub(super) fn make(
+    pub(super) fn build(
         mut self,
         options: &Options,
-        sources: &[Source],
+        sources: &[NodeSource],
         pods: &mut IdVec<PodId, Pod>,
         daemons: &mut [Daemon],
     ) -> Devices {
@@ -65,20 +65,23 @@ impl<'a> Maker<'a> {
         self.index_holders(&mut devices, &mut known, pods);
         for pod in pods {
             let (named, stand_in): (Vec<ClaimName>, _) = match pod.node {
-                Some(_) => {
-                    (pod.claim_names.iter().filter_map(ClaimName::of_next_pod).collect(), TemplateFallback::IfUnread)
-                }
+                Some(_) => (
+                    pod.claim_names.iter().filter_map(ClaimName::for_replacement_pod).collect(),
+                    TemplateFallback::IfUnread,
+                ),
                 None if pod.only_on.is_some() => (pod.claim_names.to_vec(), TemplateFallback::Always),
                 None => (
                     pod.claim_names.iter().filter(|one| one.name.is_some()).copied().collect(),
                     TemplateFallback::IfUnread,
                 ),
             };
-            pod.devices = self.of_pod(&mut devices, &mut known, (pod.namespace, pod.shape), &named, stand_in);
+            pod.devices =
+                self.intern_pod_claims(&mut devices, &mut known, (pod.namespace, pod.shape), &named, stand_in);
         }
         for daemon in daemons {
             let of = (daemon.namespace, daemon.shape);
-            daemon.claims = self.of_pod(&mut devices, &mut known, of, &daemon.claim_names, TemplateFallback::Always);
+            daemon.claims =
+                self.intern_pod_claims(&mut devices, &mut known, of, &daemon.claim_names, TemplateFallback::Always);
         }
         devices
     }
@@ -90,7 +93,7 @@ impl<'a> Maker<'a> {
             let mut holds = Vec::new();
             for named in &pod.claim_names {
                 let Some((number, claim)) = known.claims.get(&(pod.namespace, named.claim)).copied() else {
-                    let is_unread = !self.seen.contains(&Kind::ResourceClaim);
+                    let is_unread = !self.read_kinds.contains(&Kind::ResourceClaim);
                     pod.node.filter(|_| is_unread).into_iter().for_each(|node| devices.unknown.insert(node));
                     continue;
                 };
@@ -98,7 +101,7 @@ impl<'a> Maker<'a> {
                     release_pending_reservation(devices, number, claim, named, self.names.text(pod.name));
                 }
                 if named.template.is_some() {
-                    let newest = known.made_of.entry((pod.namespace, named.template)).or_insert(claim);
+                    let newest = known.newest_by_template.entry((pod.namespace, named.template)).or_insert(claim);
                     let age = |claim: &'a ResourceClaim| (claim.metadata.creation_timestamp, &claim.metadata.name);
                     *newest = std::cmp::max_by_key(*newest, claim, |claim| age(claim));
                 }
@@ -107,7 +110,7 @@ impl<'a> Maker<'a> {
                     holds.push(number);
                 }
             }
-            pod.holds = holds.into();
+            pod.reserved_claims = holds.into();
         }
         for (state, holders) in devices.claims.iter_mut().zip(holders) {
             state.reservations = state.reservations.max(holders);
@@ -115,7 +118,7 @@ impl<'a> Maker<'a> {
     }
 
     /// Indexes the published devices, with none allocated.
-    fn published(&mut self, options: &Options, sources: &[Source]) -> Devices {
+    fn published(&mut self, options: &Options, sources: &[NodeSource]) -> Devices {
         let classes: Vec<DeviceClass> = self.objects.classes.values().cloned().collect();
         let rules: Vec<DeviceTaintRule> = self.objects.taint_rules.values().cloned().collect();
         let features = options.features();
@@ -127,7 +130,7 @@ impl<'a> Maker<'a> {
         let selectors = slices.iter().map(|slice| &slice.node_selector).chain(of_devices).flatten();
         let terms = selectors.flat_map(|selector| &selector.node_selector_terms);
         let expressions = terms.flat_map(|term| term.match_expressions.iter().chain(&term.match_fields));
-        let expressions = expressions.map(|one| (one.clone(), Expression::of(self.names, one))).collect();
+        let expressions = expressions.map(|one| (one.clone(), Expression::from_object(self.names, one))).collect();
         let is_backed =
             |name: Name| features.extended_resources && catalog.extended_resource(self.names.text(name)).is_some();
         let backed =
@@ -138,7 +141,7 @@ impl<'a> Maker<'a> {
             .filter_map(|device| inventory.device(device).node)
             .for_each(|node| nodes.insert(NodeId::from_raw(node)));
         Devices {
-            by_class: backed.collect(),
+            class_backed: backed.collect(),
             usage: Usage::new(&inventory),
             unused: Usage::new(&inventory),
             nodes,
@@ -146,14 +149,14 @@ impl<'a> Maker<'a> {
             inventory,
             claims: Vec::new(),
             claim_names: Vec::new(),
-            of_pods: Vec::new(),
+            pod_claims: Vec::new(),
             failing: Vec::new(),
             capable: Vec::new(),
             selects: Mutex::default(),
             unknown: self.selection.none(),
             unread: [Kind::DeviceClass, Kind::ResourceSlice]
                 .into_iter()
-                .filter(|kind| !self.seen.contains(kind))
+                .filter(|kind| !self.read_kinds.contains(kind))
                 .collect(),
             expressions,
         }
@@ -170,7 +173,8 @@ impl<'a> Maker<'a> {
             }
             devices.claim_names.push(name);
             devices.claims.push(ClaimState {
-                held: allocation.map(|one| Arc::new(Held { devices: HeldDevices::Live(one), reach: None })),
+                held: allocation
+                    .map(|one| Arc::new(AllocatedClaim { devices: AllocatedDevices::Live(one), reach: None })),
                 reservations: claim.status.reserved_for.len() as u32,
             });
         }
@@ -181,7 +185,7 @@ impl<'a> Maker<'a> {
     }
 
     /// Interns a pod's claims and returns their index, or `None` if the pod has no claims.
-    fn of_pod(
+    fn intern_pod_claims(
         &mut self,
         devices: &mut Devices,
         known: &mut Lookups<'a>,
@@ -191,9 +195,9 @@ impl<'a> Maker<'a> {
     ) -> Option<u32> {
         let (mut all, mut missing) = (Vec::<PodClaim>::new(), None);
         for one in named {
-            match self.claim(devices, known, namespace, one, stand_in) {
+            match self.resolve_claim(devices, known, namespace, one, stand_in) {
                 Ok((spec, kind)) if kind == ClaimKind::Own || all.iter().all(|other| other.kind != kind) => {
-                    let spec = *known.specs.entry(spec).or_insert_with(|| devices.catalog.claim(spec));
+                    let spec = *known.specs.entry(spec).or_insert_with(|| devices.catalog.intern_claim(spec));
                     all.push(PodClaim { name: one.name, spec, kind });
                 }
                 Ok(_) => {}
@@ -204,24 +208,28 @@ impl<'a> Maker<'a> {
             }
         }
         for (resource, amount) in &self.shapes[shape as usize].requests {
-            if devices.by_class.contains(resource) {
+            if devices.class_backed.contains(resource) {
                 let name = self.resources[resource.0 as usize];
-                let spec = extended(&devices.catalog, self.names.text(name), *amount);
-                all.push(PodClaim { name, spec: devices.catalog.claim(&spec), kind: ClaimKind::Extended(*resource) });
+                let spec = extended_resource_claim(&devices.catalog, self.names.text(name), *amount);
+                all.push(PodClaim {
+                    name,
+                    spec: devices.catalog.intern_claim(&spec),
+                    kind: ClaimKind::Extended(*resource),
+                });
             }
         }
         let claims = PodClaims { all: all.into(), missing };
         (claims != PodClaims::default()).then(|| {
             *known.numbers.entry(claims).or_insert_with_key(|claims| {
-                devices.of_pods.push(claims.clone());
+                devices.pod_claims.push(claims.clone());
                 devices.failing.push(OnceLock::new());
                 devices.capable.push(OnceLock::new());
-                devices.of_pods.len() as u32 - 1
+                devices.pod_claims.len() as u32 - 1
             })
         })
     }
 
-    fn claim(
+    fn resolve_claim(
         &mut self,
         devices: &mut Devices,
         known: &mut Lookups<'a>,
@@ -244,18 +252,21 @@ impl<'a> Maker<'a> {
             None if is_own => {
                 let key = (namespace, named.template);
                 let may_stand_in =
-                    stand_in == TemplateFallback::Always || !self.seen.contains(&Kind::ResourceClaimTemplate);
-                let of_live = known.made_of.get(&key).filter(|_| may_stand_in).map(|claim| &claim.spec);
+                    stand_in == TemplateFallback::Always || !self.read_kinds.contains(&Kind::ResourceClaimTemplate);
+                let of_live = known.newest_by_template.get(&key).filter(|_| may_stand_in).map(|claim| &claim.spec);
                 let spec = known.templates.get(&key).copied().or(of_live);
-                Ok((spec.ok_or_else(|| self.missing(Kind::ResourceClaimTemplate, named.template))?, ClaimKind::Own))
+                Ok((
+                    spec.ok_or_else(|| self.missing_message(Kind::ResourceClaimTemplate, named.template))?,
+                    ClaimKind::Own,
+                ))
             }
-            None if named.claim.is_some() => Err(self.missing(Kind::ResourceClaim, named.claim)),
+            None if named.claim.is_some() => Err(self.missing_message(Kind::ResourceClaim, named.claim)),
             None => Err("neither resourceClaimName nor resourceClaimTemplateName is set".to_owned()),
         }
     }
 
-    fn missing(&self, kind: Kind, name: Name) -> String {
-        let is = if self.seen.contains(&kind) { "does not exist" } else { "is missing from the input" };
+    fn missing_message(&self, kind: Kind, name: Name) -> String {
+        let is = if self.read_kinds.contains(&kind) { "does not exist" } else { "is missing from the input" };
         format!("{} {} {is}", kind.name(), self.names.text(name))
     }
 
@@ -263,8 +274,8 @@ impl<'a> Maker<'a> {
         let selector = claim.status.allocation.as_ref().and_then(|allocation| allocation.node_selector.as_ref());
         if let Some((held, selector)) = state.held.as_mut().zip(selector) {
             let terms: Vec<NodeTerm> =
-                selector.node_selector_terms.iter().map(|term| NodeTerm::of(self.names, term)).collect();
-            Arc::make_mut(held).reach = Some(Reachable::of(self.names, self.selection, &terms));
+                selector.node_selector_terms.iter().map(|term| NodeTerm::from_object(self.names, term)).collect();
+            Arc::make_mut(held).reach = Some(Reachable::from_terms(self.names, self.selection, &terms));
         }
     }
 }
@@ -282,7 +293,7 @@ fn release_pending_reservation(
     let state = &mut devices.claims[number as usize];
     let is_reserved = claim.status.reserved_for.iter().any(|one| one.resource == "pods" && one.name == pod);
     state.reservations = state.reservations.saturating_sub(u32::from(is_reserved));
-    if let Some(Held { devices: HeldDevices::Live(allocation), .. }) =
+    if let Some(AllocatedClaim { devices: AllocatedDevices::Live(allocation), .. }) =
         state.held.take_if(|_| !named.name.is_some()).as_deref()
     {
         devices.usage.release(&devices.inventory, allocation);
@@ -293,7 +304,7 @@ fn release_pending_reservation(
 ///
 /// kube-scheduler uses one request per container, which allocates the same devices as the single request used here
 /// (`pkg/scheduler/framework/plugins/dynamicresources/extendeddynamicresources.go`).
-fn extended(catalog: &Catalog, resource: &str, milli: i64) -> ResourceClaimSpec {
+fn extended_resource_claim(catalog: &Catalog, resource: &str, milli: i64) -> ResourceClaimSpec {
     let exactly = objects::ExactDeviceRequest {
         device_class_name: catalog.extended_resource(resource).unwrap_or_default().to_owned(),
         count: crate::quantity::Quantity::from_milli(milli).units(),

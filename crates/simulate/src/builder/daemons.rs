@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use belay_core::node_pool::KARPENTER;
 
-use super::pod::Entry;
-use super::source::Source;
+use super::pod::PodEntry;
+use super::source::NodeSource;
 use super::{Builder, requests};
 use crate::cluster::claims::ClaimName;
 use crate::cluster::daemons::{Daemon, PodSource};
@@ -33,7 +33,7 @@ const TOLERATED_ON_HOST: (&str, &str) = ("node.kubernetes.io/network-unavailable
 
 impl Builder {
     /// Returns the next pod of each DaemonSet, in kube-scheduler's queue order.
-    pub(super) fn daemons(&mut self, sources: &[Source]) -> Vec<Daemon> {
+    pub(super) fn daemons(&mut self, sources: &[NodeSource]) -> Vec<Daemon> {
         let mut live: BTreeMap<(Name, Name), Vec<usize>> = BTreeMap::new();
         for (number, pod) in self.pods.iter().enumerate().filter(|(_, pod)| pod.kind == Kind::Daemon && !pod.is_gone) {
             live.entry((pod.namespace, pod.owner)).or_default().push(number);
@@ -46,8 +46,8 @@ impl Builder {
                 daemons.push(self.daemon(key, set, &pods));
             }
         }
-        if !self.seen.contains(&objects::Kind::DaemonSet) {
-            daemons.extend(self.daemons_by_their_pods(sources, &live));
+        if !self.read_kinds.contains(&objects::Kind::DaemonSet) {
+            daemons.extend(self.infer_daemons(sources, &live));
         }
         let names = &self.names;
         daemons.sort_by_key(|one| (std::cmp::Reverse(one.priority), names.text(one.namespace), names.text(one.name)));
@@ -58,7 +58,7 @@ impl Builder {
     ///
     /// A DaemonSet pod's affinity only specifies its own node. So the DaemonSet is assumed to run in every NodePool,
     /// except those that have nodes but none of its pods.
-    fn daemons_by_their_pods(&mut self, sources: &[Source], live: &BTreeMap<(Name, Name), Vec<usize>>) -> Vec<Daemon> {
+    fn infer_daemons(&mut self, sources: &[NodeSource], live: &BTreeMap<(Name, Name), Vec<usize>>) -> Vec<Daemon> {
         let nodes = sources.iter().filter(|source| source.is_initialized(false)).map(|source| &source.node.metadata);
         let pools: HashMap<&str, &str> = nodes.filter_map(|node| Some((&*node.name, node.label(KARPENTER)?))).collect();
         let all: BTreeSet<&str> = pools.values().copied().collect();
@@ -76,14 +76,14 @@ impl Builder {
                 shape: self.intern(shape),
                 priority: newest.priority,
                 is_inferred: true,
-                claim_names: newest.claim_names.iter().filter_map(ClaimName::of_next_pod).collect(),
+                claim_names: newest.claim_names.iter().filter_map(ClaimName::for_replacement_pod).collect(),
                 claims: None,
             })
         });
         daemons.collect()
     }
 
-    fn newest(&self, pods: impl Iterator<Item = usize>) -> Option<&Entry> {
+    fn newest(&self, pods: impl Iterator<Item = usize>) -> Option<&PodEntry> {
         pods.map(|pod| &self.pods[pod]).max_by_key(|pod| (pod.created, self.names.text(pod.name)))
     }
 
@@ -98,12 +98,12 @@ impl Builder {
         let current = self.newest(pods.iter().copied().filter(is_current)).map(|pod| (pod.shape, pod.priority));
         let mut spec = template.spec;
         // The DaemonSet controller selects nodes by the template, so tolerations added by admission do not apply.
-        let tolerations = with_those_of_the_controller(&spec);
+        let tolerations = with_controller_tolerations(&spec);
         let needed = self.admission.needed.clone();
         self.admission.admit(&meta.namespace, &mut spec);
         spec.tolerations = tolerations;
         super::fit_targets::pin_to_node_name(&mut spec);
-        let requests = self.requests(&requests::of_spec(&spec));
+        let requests = self.requests(&requests::for_spec(&spec));
         let mut shape = Shape::new(&mut self.names, &meta.namespace, &template.metadata.labels, &spec, requests);
         if let Some((live, priority)) = current {
             // The next pod gets the same mutations as the running one, such as from webhooks or an autoscaler.
@@ -122,13 +122,17 @@ impl Builder {
             shape: self.intern(shape),
             priority: spec.priority,
             is_inferred: false,
-            claim_names: spec.resource_claims.iter().map(|claim| ClaimName::of(&mut self.names, claim)).collect(),
+            claim_names: spec
+                .resource_claims
+                .iter()
+                .map(|claim| ClaimName::from_object(&mut self.names, claim))
+                .collect(),
             claims: None,
         }
     }
 }
 
-fn with_those_of_the_controller(spec: &PodSpec) -> Vec<Toleration> {
+fn with_controller_tolerations(spec: &PodSpec) -> Vec<Toleration> {
     let added = TOLERATED.into_iter().chain(spec.host_network.then_some(TOLERATED_ON_HOST)).map(|(key, effect)| {
         Toleration { key: key.into(), operator: "Exists".into(), value: String::new(), effect: effect.into() }
     });

@@ -10,12 +10,12 @@ use belay_core::taints::DISRUPTED;
 use jiff::{SignedDuration, Timestamp};
 
 use super::nominations::Nominations;
-use super::pod::Entry;
+use super::pod::PodEntry;
 use super::pod_budgets::{Blocking, PodBudgets};
-use super::source::Source;
-use super::volumes::Finder;
+use super::source::NodeSource;
+use super::volumes::VolumeResolver;
 use super::{Builder, claims, known_types, node};
-use crate::cluster::claims::back_by_class;
+use crate::cluster::claims::mark_class_backed;
 use crate::cluster::expression::{Labels, labels};
 use crate::cluster::offers::Offers;
 use crate::cluster::pod::Kind;
@@ -23,7 +23,7 @@ use crate::cluster::{
     Cluster, Node, Options, Pod, PodVolumes, Pool, PoolKind, Resource, Selection, Taint, Volumes, topology,
 };
 use crate::fresh::PredictorInput;
-use crate::fresh::carried::Predictor;
+use crate::fresh::predictor::Predictor;
 use crate::ids::{IdVec, NodeId, PodId, PoolId};
 use crate::names::Name;
 use crate::node_set::NodeSet;
@@ -58,7 +58,7 @@ impl Builder {
         let mut daemons = self.daemons(&sources);
         let estimated_types = self.complete_types(&sources, &pools);
         self.register_resources(&sources);
-        self.expect_devices(&sources);
+        self.add_expected_devices(&sources);
         let mut nodes = self.nodes(&sources, &pools, now, &options, knows_prices);
         let selection = Selection::new(nodes.iter().map(|node| (node.name, &*node.labels, &*node.taints)));
         if purpose == Purpose::Fit {
@@ -77,18 +77,18 @@ impl Builder {
         };
         let (capacities, mut allocatables) =
             (amounts(|status| &status.capacity), amounts(|status| &status.allocatable));
-        let Self { mut names, resources, shapes, seen, .. } = self;
-        let maker = claims::Maker {
+        let Self { mut names, resources, shapes, read_kinds: seen, .. } = self;
+        let maker = claims::DevicesBuilder {
             objects: &self.devices,
             names: &mut names,
-            seen: &seen,
+            read_kinds: &seen,
             selection: &selection,
             shapes: &shapes,
             resources: &resources,
         };
-        let devices = maker.make(&options, &sources, &mut pods, &mut daemons);
+        let devices = maker.build(&options, &sources, &mut pods, &mut daemons);
         for allocatable in &mut allocatables {
-            back_by_class(allocatable, &devices);
+            mark_class_backed(allocatable, &devices);
         }
         let mut cluster = Cluster {
             now,
@@ -97,7 +97,7 @@ impl Builder {
             names,
             resources,
             overcommitted: NodeSet::none(nodes.len()),
-            cordoned: NodeSet::of(nodes.len(), |node| nodes[node].is_cordoned),
+            cordoned: NodeSet::from_fn(nodes.len(), |node| nodes[node].is_cordoned),
             nodes,
             capacities,
             allocatables,
@@ -114,8 +114,8 @@ impl Builder {
             offers: Offers::default(),
             estimated_types,
             karpenter_failures: self.metrics.failures,
-            seen,
-            admitted_by: self.admission.needed,
+            read_kinds: seen,
+            admission_kinds: self.admission.needed,
         };
         let rest = PredictorInput { devices: self.devices, types: self.types };
         cluster.build_offers(purpose, &rest);
@@ -126,7 +126,7 @@ impl Builder {
     }
 
     /// Pairs nodes with their NodeClaims, in the order in which nodes are tried for a pod.
-    fn sources(&mut self) -> Vec<Source> {
+    fn sources(&mut self) -> Vec<NodeSource> {
         let claims = std::mem::take(&mut self.claims);
         let mut of_provider: HashMap<String, NodeClaim> = HashMap::new();
         for claim in claims.into_values() {
@@ -135,31 +135,31 @@ impl Builder {
                 of_provider.insert(claim.status.provider_id.clone(), claim);
             }
         }
-        let mut sources: Vec<Source> = std::mem::take(&mut self.nodes)
+        let mut sources: Vec<NodeSource> = std::mem::take(&mut self.nodes)
             .into_values()
-            .map(|node| Source { claim: of_provider.remove(&node.spec.provider_id), node, is_there: true })
+            .map(|node| NodeSource { claim: of_provider.remove(&node.spec.provider_id), node, has_node_object: true })
             .collect();
         // Karpenter counts a launched NodeClaim as capacity before its Node exists.
-        sources.extend(of_provider.into_values().map(|claim| Source {
+        sources.extend(of_provider.into_values().map(|claim| NodeSource {
             node: objects::Node {
                 metadata: claim.metadata.clone(),
                 spec: objects::NodeSpec { provider_id: claim.status.provider_id.clone(), ..Default::default() },
                 status: objects::NodeStatus::default(),
             },
             claim: Some(claim),
-            is_there: false,
+            has_node_object: false,
         }));
-        let knows_claims = self.seen.contains(&objects::Kind::NodeClaim);
+        let knows_claims = self.read_kinds.contains(&objects::Kind::NodeClaim);
         sources.sort_by(|one, other| {
-            let started = |source: &Source| source.is_initialized(knows_claims);
-            let place = |source: &Source| (!started(source), source.is_replacement());
+            let started = |source: &NodeSource| source.is_initialized(knows_claims);
+            let place = |source: &NodeSource| (!started(source), source.is_replacement());
             (place(one), &one.node.metadata.name).cmp(&(place(other), &other.node.metadata.name))
         });
         sources
     }
 
     /// Returns all pools, sorted by name.
-    fn all_pools(&mut self, sources: &[Source], options: &Options) -> IdVec<PoolId, Pool> {
+    fn all_pools(&mut self, sources: &[NodeSource], options: &Options) -> IdVec<PoolId, Pool> {
         let mut pools: BTreeSet<(String, PoolKind)> =
             self.pools.keys().map(|name| (name.clone(), PoolKind::NodePool)).collect();
         pools.extend(sources.iter().filter_map(|source| source.pool(options)));
@@ -173,7 +173,7 @@ impl Builder {
     }
 
     /// Assigns an index to every resource of the nodes and instance types.
-    fn register_resources(&mut self, sources: &[Source]) {
+    fn register_resources(&mut self, sources: &[NodeSource]) {
         let of_types = self.types.iter().flat_map(|one| {
             one.capacity.keys().chain(one.allocatable.iter().flat_map(|allocatable| allocatable.keys()))
         });
@@ -184,7 +184,7 @@ impl Builder {
         }
     }
 
-    fn amounts(&self, source: &Source, of: impl Fn(&objects::NodeStatus) -> &objects::Resources) -> Box<[i64]> {
+    fn amounts(&self, source: &NodeSource, of: impl Fn(&objects::NodeStatus) -> &objects::Resources) -> Box<[i64]> {
         let status = source.status();
         let amounts = self.resources.iter().map(|name| of(&status).get(self.names.text(*name)));
         amounts.map(|amount| amount.map_or(0, |amount| amount.milli())).collect()
@@ -192,13 +192,13 @@ impl Builder {
 
     fn nodes(
         &mut self,
-        sources: &[Source],
+        sources: &[NodeSource],
         pools: &IdVec<PoolId, Pool>,
         now: Timestamp,
         options: &Options,
         knows_prices: bool,
     ) -> IdVec<NodeId, Node> {
-        let knows_claims = self.seen.contains(&objects::Kind::NodeClaim);
+        let knows_claims = self.read_kinds.contains(&objects::Kind::NodeClaim);
         let prices = self.prices();
         let nominations = Nominations::new(self, now);
         let mut nodes = Vec::with_capacity(sources.len());
@@ -210,7 +210,7 @@ impl Builder {
                 pools.position(|pool| pool.kind == kind && self.names.text(pool.name) == name)
             });
             let conditions = claim.map_or(&[][..], |claim| &claim.status.conditions);
-            let is_true = |type_| Condition::true_one(conditions, type_).is_some();
+            let is_true = |type_| Condition::find_true(conditions, type_).is_some();
             let after = pool.and_then(|pool| pools[pool].consolidate_after()).filter(SignedDuration::is_positive);
             let settled = claim.and_then(node::settled_since);
             let has_settled = after.zip(settled).map(|(after, since)| now.duration_since(since) >= after);
@@ -238,24 +238,24 @@ impl Builder {
                 taints: node::taints(&mut self.names, object, claim, is_initialized),
                 is_cordoned: object.spec.unschedulable,
                 pool,
-                is_there: source.is_there,
+                has_node_object: source.has_node_object,
                 is_managed: source.is_managed(knows_claims),
                 is_initialized,
                 is_deleting: source.is_deleting(),
                 is_consolidating: source.is_consolidating(),
                 is_replacement: source.is_replacement(),
                 is_terminated: is_true("InstanceTerminating"),
-                is_ready: Condition::true_one(&object.status.conditions, "Ready").is_some(),
+                is_ready: Condition::find_true(&object.status.conditions, "Ready").is_some(),
                 is_drifted: is_true("Drifted"),
                 created: meta.creation_timestamp,
                 is_settling: is_settling && !source.is_replacement(),
                 settles_at: after.zip(settled).and_then(|(after, since)| since.checked_add(after).ok()),
                 // Prefer the computed value: the condition dates from when the input was read, not from `now`.
                 is_consolidatable: has_settled.unwrap_or(claim.is_none() || is_true("Consolidatable")),
-                kept_by: [DO_NOT_DISRUPT, SCALE_DOWN_DISABLED]
+                blocking_annotation: [DO_NOT_DISRUPT, SCALE_DOWN_DISABLED]
                     .into_iter()
                     .find(|key| meta.annotation(key) == Some("true")),
-                nominated_for: nominations.of(source).map(|pod| self.names.intern(pod)),
+                nominated_for: nominations.pod_for(source).map(|pod| self.names.intern(pod)),
                 instance_type,
                 zone,
                 capacity_type,
@@ -294,12 +294,12 @@ impl Builder {
         let mut entries = std::mem::take(&mut self.pods);
         // A pod whose node no longer exists is about to be deleted.
         entries.retain(|pod| !pod.is_gone && (!pod.node.is_some() || numbers.contains_key(&pod.node)));
-        let amount = |pod: &Entry, resource: u16| {
+        let amount = |pod: &PodEntry, resource: u16| {
             let requests = &self.shapes[pod.shape as usize].requests;
             requests.iter().find(|(other, _)| *other == Resource(resource)).map_or(0, |(_, amount)| *amount)
         };
         entries.sort_by(|one, other| {
-            let size = |pod: &Entry| (amount(pod, 0), amount(pod, 1));
+            let size = |pod: &PodEntry| (amount(pod, 0), amount(pod, 1));
             let text = |name| self.names.text(name);
             (size(other).cmp(&size(one)))
                 .then_with(|| one.created.cmp(&other.created))
@@ -312,7 +312,7 @@ impl Builder {
 
     fn finish_pod(
         &self,
-        pod: &Entry,
+        pod: &PodEntry,
         numbers: &HashMap<Name, NodeId>,
         budgets: &PodBudgets,
         disrupted: Taint,
@@ -320,7 +320,7 @@ impl Builder {
     ) -> Pod {
         let shape = &self.shapes[pod.shape as usize];
         let value = self.names.text(pod.do_not_disrupt);
-        let annotation = DoNotDisrupt::read(value, pod.started, now);
+        let annotation = DoNotDisrupt::parse(value, pod.started, now);
         let is_kept = !pod.is_terminating && annotation.is_active();
         // Other pods are never evicted, so PodDisruptionBudgets do not apply to them
         // (`pkg/utils/pod/scheduling.go`, `IsEvictable`).
@@ -339,10 +339,10 @@ impl Builder {
             is_terminating: pod.is_terminating,
             is_pending: pod.is_pending,
             is_movable,
-            moves_anyway: is_movable && !is_kept && !blocking.is_for_good,
-            is_waiting: pod.is_waiting,
+            moves_on_drain: is_movable && !is_kept && !blocking.is_permanent,
+            is_provisionable: pod.is_waiting,
             do_not_disrupt: is_kept.then_some(pod.do_not_disrupt),
-            kept_until: if let DoNotDisrupt::Until(end) = annotation { Some(end) } else { None },
+            do_not_disrupt_until: if let DoNotDisrupt::Until(end) = annotation { Some(end) } else { None },
             blocked_by: blocking.now,
             not_safe_to_evict: pod.not_safe_to_evict.filter(|_| is_movable),
             cost: pod.cost,
@@ -350,11 +350,11 @@ impl Builder {
             priority: pod.priority,
             created: pod.created,
             gate: pod.gate,
-            asked: pod.asked,
+            fit_target: pod.fit_target,
             only_on: pod.only_on,
             claim_names: pod.claim_names.clone(),
             devices: None,
-            holds: Box::default(),
+            reserved_claims: Box::default(),
             claims: pod.claims.clone(),
             volumes: None,
         }
@@ -366,7 +366,7 @@ impl Builder {
         nodes: &IdVec<NodeId, Node>,
         pods: &mut IdVec<PodId, Pod>,
     ) -> Volumes {
-        let finder = Finder { storage: &self.storage, seen: &self.seen, selection, nodes };
+        let finder = VolumeResolver { storage: &self.storage, read_kinds: &self.read_kinds, selection, nodes };
         let mut users: HashMap<(Name, Name), u32> = HashMap::new();
         for pod in pods.iter() {
             pod.claims.iter().for_each(|claim| *users.entry((pod.namespace, *claim)).or_default() += 1);
@@ -374,12 +374,12 @@ impl Builder {
         let mut known: HashMap<(Name, Box<[Name]>), u32> = HashMap::new();
         let mut all: Vec<PodVolumes> = Vec::new();
         for pod in pods.iter_mut().filter(|pod| !pod.claims.is_empty()) {
-            if pod.moves_anyway && pod.node.is_some_and(|node| nodes[node].is_deleting) {
+            if pod.moves_on_drain && pod.node.is_some_and(|node| nodes[node].is_deleting) {
                 // No plan can preserve a volume that is lost or is deleted with the node. Karpenter still reserves
                 // capacity for the pod, so ignore those volumes.
                 let namespace = self.names.text(pod.namespace).to_owned();
                 let lasts = |claim: &Name| {
-                    let volume = finder.find(&mut self.names, &namespace, &[*claim], |_| false);
+                    let volume = finder.resolve(&mut self.names, &namespace, &[*claim], |_| false);
                     volume.problem.is_none() && !volume.terms.iter().any(Vec::is_empty)
                 };
                 pod.claims = pod.claims.iter().copied().filter(lasts).collect();
@@ -388,17 +388,17 @@ impl Builder {
             pod.volumes = Some(*known.entry(key).or_insert_with_key(|(namespace, claims)| {
                 let is_shared = |claim| users.get(&(*namespace, claim)).is_some_and(|users| *users > 1);
                 let of = self.names.text(*namespace).to_owned();
-                all.push(finder.find(&mut self.names, &of, claims, is_shared));
+                all.push(finder.resolve(&mut self.names, &of, claims, is_shared));
                 all.len() as u32 - 1
             }));
         }
-        finder.on_nodes(&mut self.names, all, pods)
+        finder.build_volumes(&mut self.names, all, pods)
     }
 }
 
 impl Cluster {
     fn build_offers(&mut self, purpose: Purpose, rest: &PredictorInput) {
-        let knows_pools = self.seen.contains(&objects::Kind::NodePool);
+        let knows_pools = self.read_kinds.contains(&objects::Kind::NodePool);
         let is_told_by_nodes =
             |pool: &Pool| purpose == Purpose::Fit && (pool.kind == PoolKind::NodeGroup || !knows_pools);
         let groups: Vec<PoolId> =
@@ -407,7 +407,7 @@ impl Cluster {
     }
 
     fn build_topology(&mut self, purpose: Purpose, namespaces: &HashMap<Name, Labels>) {
-        let maker = topology::Maker {
+        let maker = topology::TopologyBuilder {
             names: &self.names,
             nodes: &self.nodes,
             namespaces,
@@ -416,7 +416,7 @@ impl Cluster {
             offers: &self.offers,
         };
         let is_leaving = |pod: &Pod| pod.node.is_some_and(|node| self.nodes[node].is_deleting);
-        self.topology =
-            maker.make(&self.shapes, &self.pods, |pod| purpose == Purpose::Plan && pod.moves_anyway && is_leaving(pod));
+        self.topology = maker
+            .build(&self.shapes, &self.pods, |pod| purpose == Purpose::Plan && pod.moves_on_drain && is_leaving(pod));
     }
 }

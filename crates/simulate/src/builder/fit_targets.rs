@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::Builder;
-use super::pod::Entry;
+use super::pod::PodEntry;
 use crate::cluster::daemons::Daemon;
 use crate::cluster::pod::Kind;
 use crate::cluster::shape::Shape;
@@ -31,11 +31,11 @@ pub struct FitQuery {
 
 impl Builder {
     /// Marks the existing pods that the query selects, and adds its new pods.
-    pub(crate) fn ask(&mut self, question: FitQuery) -> Result<(), NotFound> {
+    pub(crate) fn add_fit_targets(&mut self, question: FitQuery) -> Result<(), NotFound> {
         let FitQuery { named, pods, daemon_sets, has_manifests } = question;
         if named.is_empty() && pods.is_empty() && daemon_sets.is_empty() && !has_manifests {
             let pending = self.pods.iter_mut().filter(|pod| !pod.node.is_some() && !pod.is_terminating);
-            pending.for_each(|pod| pod.asked = FitTarget::Yes);
+            pending.for_each(|pod| pod.fit_target = FitTarget::Yes);
         }
         for (namespace, name) in &named {
             let number = self.pod_number(namespace, name).ok_or_else(|| {
@@ -44,7 +44,7 @@ impl Builder {
                      with -f"
                 ))
             })?;
-            self.pods[number].asked = FitTarget::Yes;
+            self.pods[number].fit_target = FitTarget::Yes;
         }
         for pod in pods {
             self.add_new_target(pod);
@@ -57,11 +57,11 @@ impl Builder {
             let old = self.pods.iter_mut().filter(|pod| pod.kind == Kind::Daemon && (pod.namespace, pod.owner) == key);
             for pod in old {
                 pod.is_gone = true;
-                for own in pod.claim_names.iter().filter(|claim| claim.of_next_pod() != Some(**claim)) {
+                for own in pod.claim_names.iter().filter(|claim| claim.for_replacement_pod() != Some(**claim)) {
                     self.devices.claims.remove(&(meta.namespace.clone(), self.names.text(own.claim).to_owned()));
                 }
             }
-            self.asked_daemon_sets.push(key);
+            self.target_daemon_sets.push(key);
             self.daemon_sets.insert((meta.namespace.clone(), meta.name.clone()), set);
         }
         Ok(())
@@ -75,7 +75,7 @@ impl Builder {
         self.admission.admit(&meta.namespace, &mut pod.spec);
         pin_to_node_name(&mut pod.spec);
         let entry = self.entry(&pod);
-        self.pods.extend(entry.map(|entry| Entry { asked: FitTarget::Yes, is_pending: true, ..entry }));
+        self.pods.extend(entry.map(|entry| PodEntry { fit_target: FitTarget::Yes, is_pending: true, ..entry }));
     }
 
     /// Adds a pending pod for each node that should run a DaemonSet pod but does not.
@@ -91,12 +91,12 @@ impl Builder {
             let terms = self.shapes[pod.shape as usize].required_terms.iter().flatten();
             let named = terms.flat_map(|term| &term.fields).flat_map(|field| &field.values).next();
             has.insert((pod.namespace, pod.owner, if pod.node.is_some() { Some(pod.node) } else { named.copied() }));
-            if !pod.node.is_some() && !pod.is_terminating && pod.asked == FitTarget::No {
-                pod.asked = FitTarget::Silently;
+            if !pod.node.is_some() && !pod.is_terminating && pod.fit_target == FitTarget::No {
+                pod.fit_target = FitTarget::Silently;
             }
         }
         for daemon in daemons.iter().filter(|daemon| !daemon.is_inferred) {
-            let is_asked = self.asked_daemon_sets.contains(&(daemon.namespace, daemon.name));
+            let is_asked = self.target_daemon_sets.contains(&(daemon.namespace, daemon.name));
             let wanted = daemon.nodes(&self.names, &self.shapes, selection);
             let lacks = |node: &NodeId| !has.contains(&(daemon.namespace, daemon.name, Some(nodes[*node].name)));
             for (count, node) in (1..).zip(wanted.iter().filter(lacks)) {
@@ -106,13 +106,13 @@ impl Builder {
                 } else {
                     (daemon.name, FitTarget::Silently)
                 };
-                self.pods.push(Entry {
+                self.pods.push(PodEntry {
                     owner: daemon.name,
                     priority: daemon.priority,
                     claim_names: daemon.claim_names.clone(),
                     only_on: Some(node),
-                    asked,
-                    ..Entry::pending(daemon.namespace, name, daemon.shape, Kind::Daemon)
+                    fit_target: asked,
+                    ..PodEntry::pending(daemon.namespace, name, daemon.shape, Kind::Daemon)
                 });
             }
         }
@@ -129,7 +129,7 @@ impl Cluster {
     /// StatefulSet or an indexed Job.
     pub(super) fn merge_target_shapes(&mut self) {
         let mut known = HashMap::new();
-        for pod in self.pods.iter_mut().filter(|pod| pod.asked != FitTarget::No && pod.only_on.is_none()) {
+        for pod in self.pods.iter_mut().filter(|pod| pod.fit_target != FitTarget::No && pod.only_on.is_none()) {
             let (shape, rules) = (&*self.shapes[pod.shape as usize], &self.topology.rules[pod.shape as usize]);
             let key = (Shape { labels: Box::default(), ..shape.clone() }, &rules.counted_in, &rules.repelled_by);
             pod.shape = *known.entry(key).or_insert(pod.shape);

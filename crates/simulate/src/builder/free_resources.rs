@@ -26,9 +26,9 @@ impl Cluster {
         let expected: Vec<(NodeSet, &Daemon)> =
             expected.map(|daemon| (daemon.nodes(&self.names, &self.shapes, &self.selection), &**daemon)).collect();
         self.free = self.free_after_daemons(&expected);
-        self.overcommitted = NodeSet::of(self.nodes.len(), |node| self.free_of(node).iter().any(|left| *left < 0));
+        self.overcommitted = NodeSet::from_fn(self.nodes.len(), |node| self.free_of(node).iter().any(|left| *left < 0));
         for (nodes, daemon) in &expected {
-            self.keep_devices(nodes, daemon);
+            self.reserve_daemon_devices(nodes, daemon);
         }
     }
 
@@ -61,12 +61,12 @@ impl Cluster {
     }
 
     /// Reserves devices for a DaemonSet's pods on those of `nodes` that do not run one yet.
-    fn keep_devices(&mut self, nodes: &NodeSet, daemon: &Daemon) {
+    fn reserve_daemon_devices(&mut self, nodes: &NodeSet, daemon: &Daemon) {
         let Some(claims) = daemon.claims else { return };
         let has: HashSet<NodeId> = self.pods.iter().filter(|pod| daemon.owns(pod)).filter_map(|pod| pod.node).collect();
         let (devices, mut unallocated) = (&mut self.devices, Unallocated::default());
         for node in nodes.iter().filter(|node| !has.contains(node)) {
-            unallocated.collect(&devices.of_pods[claims as usize], &devices.claims, &self.allocatables[node]);
+            unallocated.collect(&devices.pod_claims[claims as usize], &devices.claims, &self.allocatables[node]);
             let found = devices.inventory.allocate(&devices.catalog, &devices.usage, node.raw(), &unallocated.specs);
             found.iter().flatten().for_each(|allocation| devices.usage.take(&devices.inventory, allocation));
         }

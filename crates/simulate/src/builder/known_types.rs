@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::labels::{CAPACITY_TYPE, INSTANCE_TYPE, ZONE};
 
-use super::source::Source;
+use super::source::NodeSource;
 use super::{Builder, reported_types};
 use crate::cluster::{Pool, provider_labels};
 use crate::fresh::InstanceType;
@@ -17,14 +17,14 @@ use crate::quantity::Quantity;
 const PRICE: &str = "eks-node-viewer/instance-price";
 
 /// Well-known labels that have the same value on all nodes of an instance type.
-const OF_TYPES: [&str; 3] = [INSTANCE_TYPE, "kubernetes.io/arch", "kubernetes.io/os"];
+const INSTANCE_TYPE_LABELS: [&str; 3] = [INSTANCE_TYPE, "kubernetes.io/arch", "kubernetes.io/os"];
 
 impl Builder {
     /// Completes the instance types with data from nodes, metrics and type names.
     ///
     /// Returns the names of the types whose allocatable resources are estimated.
-    pub(super) fn complete_types(&mut self, sources: &[Source], pools: &IdVec<PoolId, Pool>) -> BTreeSet<String> {
-        let live = of_nodes(sources.iter().filter(|source| source.is_there).map(|source| &source.node));
+    pub(super) fn complete_types(&mut self, sources: &[NodeSource], pools: &IdVec<PoolId, Pool>) -> BTreeSet<String> {
+        let live = types_from_nodes(sources.iter().filter(|source| source.has_node_object).map(|source| &source.node));
         let are_given = !self.types.is_empty();
         let mut estimated = BTreeSet::new();
         if are_given {
@@ -36,7 +36,7 @@ impl Builder {
             self.types = reported_types::siblings(&live, &self.metrics);
             estimated.extend(self.types.iter().map(|one| one.name.clone()));
             self.types.extend_from_slice(&live);
-            reported_types::offer(&mut self.types, &self.metrics);
+            reported_types::apply_offerings(&mut self.types, &self.metrics);
         }
         // Each label slows down every simulation, so keep only the labels that a pool or pod refers to.
         let of_pools =
@@ -52,7 +52,7 @@ impl Builder {
                     continue;
                 }
                 let value = shown.and_then(|shown| shown.label(key)?.values.first().cloned());
-                let value = value.or_else(|| provider_labels::by_name_and_size(key, &one.name, &one.capacity));
+                let value = value.or_else(|| provider_labels::derive_value(key, &one.name, &one.capacity));
                 // A label that a node lacks is known to be absent from its type. A configured list cannot express most
                 // labels, so there the value is unknown.
                 if value.is_some() || !are_given {
@@ -91,17 +91,17 @@ fn infer_allocatable(types: &mut [InstanceType], live: &[InstanceType]) {
 }
 
 /// Returns the instance types of existing nodes, offered only in the zones and capacity types of those nodes.
-fn of_nodes<'a>(nodes: impl Iterator<Item = &'a Node>) -> Vec<InstanceType> {
+fn types_from_nodes<'a>(nodes: impl Iterator<Item = &'a Node>) -> Vec<InstanceType> {
     let mut types: BTreeMap<&str, Vec<&Node>> = BTreeMap::new();
     for node in nodes {
         if let Some(name) = node.metadata.label(INSTANCE_TYPE) {
             types.entry(name).or_default().push(node);
         }
     }
-    types.into_iter().map(|(name, nodes)| of_one(name, &nodes)).collect()
+    types.into_iter().map(|(name, nodes)| type_from_nodes(name, &nodes)).collect()
 }
 
-fn of_one(name: &str, nodes: &[&Node]) -> InstanceType {
+fn type_from_nodes(name: &str, nodes: &[&Node]) -> InstanceType {
     let mut offers: BTreeMap<(&str, &str), Option<f64>> = BTreeMap::new();
     for node in nodes {
         let meta = &node.metadata;
@@ -115,24 +115,24 @@ fn of_one(name: &str, nodes: &[&Node]) -> InstanceType {
     let models = if started.is_empty() { nodes } else { &started };
     let mut labels: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for (key, value) in models.iter().flat_map(|node| &node.metadata.labels) {
-        if OF_TYPES.contains(&&**key) || provider_labels::is_instance_type_label(key) {
+        if INSTANCE_TYPE_LABELS.contains(&&**key) || provider_labels::is_instance_type_label(key) {
             labels.entry(key).or_default().insert(value);
         }
     }
     let mut one = InstanceType {
         name: name.to_owned(),
         requirements: labels.into_iter().map(|(key, values)| Requirement::one_of(key, values)).collect(),
-        capacity: least(models.iter().map(|node| &node.status.capacity)),
-        allocatable: Some(least(models.iter().map(|node| &node.status.allocatable))),
+        capacity: min_resources(models.iter().map(|node| &node.status.capacity)),
+        allocatable: Some(min_resources(models.iter().map(|node| &node.status.allocatable))),
         ..InstanceType::default()
     };
     let offerings = offers.into_iter().map(|(place, price)| (place, ReportedOffering { price, available: true }));
-    one.offer(&offerings.collect::<Vec<_>>());
+    one.set_offerings(&offerings.collect::<Vec<_>>());
     one
 }
 
 /// Returns the minimum of each resource. Disk size and pod limit can differ between pools for one instance type.
-fn least<'a>(mut all: impl Iterator<Item = &'a Resources>) -> Resources {
+fn min_resources<'a>(mut all: impl Iterator<Item = &'a Resources>) -> Resources {
     let mut least = all.next().cloned().unwrap_or_default();
     for other in all {
         for (name, amount) in &mut least {

@@ -7,7 +7,7 @@ use crate::names::Names;
 use crate::objects::{self, Condition, NodeClaim};
 
 /// Taints that a node only has during startup (Karpenter, `pkg/scheduling/taints.go`, `KnownEphemeralTaints`).
-const WHILE_STARTING: [&str; 4] = [
+const EPHEMERAL_TAINTS: [&str; 4] = [
     "node.kubernetes.io/not-ready",
     "node.kubernetes.io/unreachable",
     "node.cloudprovider.kubernetes.io/uninitialized",
@@ -15,7 +15,7 @@ const WHILE_STARTING: [&str; 4] = [
 ];
 
 /// The key prefix of further startup taints.
-const WHILE_STARTING_PREFIX: &str = "readiness.k8s.io/";
+const EPHEMERAL_TAINT_PREFIX: &str = "readiness.k8s.io/";
 
 /// Returns whether Karpenter has labeled the node as initialized. Unmanaged nodes are always initialized.
 pub(super) fn is_initialized(node: &objects::Node, is_managed: bool) -> bool {
@@ -39,9 +39,9 @@ pub(super) fn taints(
         let startup = claim.map_or(&[][..], |claim| &claim.spec.startup_taints);
         let is_startup = startup.iter().any(|other| other.key == taint.key && other.effect == taint.effect);
         is_initialized
-            || !(is_startup || WHILE_STARTING.contains(&&*taint.key) || taint.key.starts_with(WHILE_STARTING_PREFIX))
+            || !(is_startup || EPHEMERAL_TAINTS.contains(&&*taint.key) || taint.key.starts_with(EPHEMERAL_TAINT_PREFIX))
     };
-    let mut taints: Vec<Taint> = taints.iter().filter(passes).map(|taint| Taint::of(names, taint)).collect();
+    let mut taints: Vec<Taint> = taints.iter().filter(passes).map(|taint| Taint::from_object(names, taint)).collect();
     let cordon = Taint::new(names, UNSCHEDULABLE, "", "NoSchedule");
     if node.spec.unschedulable && !taints.contains(&cordon) {
         taints.push(cordon);
@@ -52,7 +52,7 @@ pub(super) fn taints(
 /// Returns the time from which Karpenter measures `consolidateAfter`, or `None` if the node is not initialized
 /// (`pkg/utils/disruption/disruption.go`, `IsUnderConsolidateAfter`).
 pub(super) fn settled_since(claim: &NodeClaim) -> Option<Timestamp> {
-    let initialized = Condition::true_one(&claim.status.conditions, "Initialized")?;
+    let initialized = Condition::find_true(&claim.status.conditions, "Initialized")?;
     claim.status.last_pod_event_time.or(initialized.last_transition_time)
 }
 

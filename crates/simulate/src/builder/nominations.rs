@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use jiff::Timestamp;
 
 use super::Builder;
-use super::source::Source;
-use crate::cluster::NOMINATED_FOR;
+use super::source::NodeSource;
+use crate::cluster::NOMINATION_WINDOW;
 
 /// Pod names, keyed by `node/NAME` or `nodeclaim/NAME` as in the Event (`scheduling/events.go`, `NominatePodEvent`).
 pub(super) struct Nominations(HashMap<String, String>);
@@ -17,7 +17,7 @@ impl Nominations {
         for event in builder.nominations.iter().filter(|event| event.reason == "Nominated") {
             let pod = &event.involved_object;
             // An Event that arrives while the cluster is being read can be newer than `now`.
-            let is_recent = event.last_timestamp.is_some_and(|at| now.duration_since(at).abs() < NOMINATED_FOR);
+            let is_recent = event.last_timestamp.is_some_and(|at| now.duration_since(at).abs() < NOMINATION_WINDOW);
             if is_recent && builder.is_unbound(&pod.namespace, &pod.name) {
                 let places = event.message.split([' ', ',']).filter(|word| word.contains('/'));
                 all.extend(places.map(|place| (place.to_owned(), format!("{}/{}", pod.namespace, pod.name))));
@@ -29,7 +29,7 @@ impl Nominations {
     }
 
     /// Returns the pod that the node is nominated for.
-    pub(super) fn of(&self, source: &Source) -> Option<&String> {
+    pub(super) fn pod_for(&self, source: &NodeSource) -> Option<&String> {
         let of_claim = || self.0.get(&format!("nodeclaim/{}", source.claim.as_ref()?.metadata.name));
         self.0.get(&format!("node/{}", source.node.metadata.name)).or_else(of_claim)
     }

@@ -14,7 +14,7 @@ use crate::objects;
 /// The fields of a pod that the builder stores until all objects are read.
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent, and most combinations occur")]
 #[derive(Clone, Debug)]
-pub(super) struct Entry {
+pub(super) struct PodEntry {
     pub(super) namespace: Name,
     pub(super) name: Name,
     pub(super) uid: Name,
@@ -34,7 +34,7 @@ pub(super) struct Entry {
     pub(super) cost: f64,
     pub(super) priority: i32,
     pub(super) gate: Name,
-    pub(super) asked: FitTarget,
+    pub(super) fit_target: FitTarget,
     pub(super) only_on: Option<NodeId>,
     pub(super) claim_names: Box<[ClaimName]>,
     pub(super) claims: Box<[Name]>,
@@ -42,7 +42,7 @@ pub(super) struct Entry {
     pub(super) is_gone: bool,
 }
 
-impl Entry {
+impl PodEntry {
     /// Creates a pending pod with defaults for all other fields.
     pub(super) fn pending(namespace: Name, name: Name, shape: u32, kind: Kind) -> Self {
         Self {
@@ -64,7 +64,7 @@ impl Entry {
             cost: 0.0,
             priority: 0,
             gate: Name::NONE,
-            asked: FitTarget::No,
+            fit_target: FitTarget::No,
             only_on: None,
             claim_names: Box::default(),
             claims: Box::default(),
@@ -94,7 +94,7 @@ impl Entry {
                 (None, Some(_)) => Some(format!("{}-{}", meta.name, volume.name)),
                 (None, None) => None,
             });
-        let mut some = |text: &str| names.intern_some(text);
+        let mut some = |text: &str| names.intern_nonempty(text);
         Some(Self {
             namespace: some(&meta.namespace),
             name: some(&meta.name),
@@ -104,7 +104,7 @@ impl Entry {
             do_not_disrupt: meta.annotation(belay_core::do_not_disrupt::DO_NOT_DISRUPT).map_or(Name::NONE, &mut some),
             not_safe_to_evict: meta
                 .annotation(SAFE_TO_EVICT)
-                .and_then(SafeToEvict::read)
+                .and_then(SafeToEvict::parse)
                 .filter(|hint| *hint != SafeToEvict::True && spec.priority >= EXPENDABLE_BELOW),
             shape,
             created: meta.creation_timestamp,
@@ -117,7 +117,7 @@ impl Entry {
             cost: eviction_cost(meta, spec.priority),
             priority: spec.priority,
             gate: spec.scheduling_gates.first().map_or(Name::NONE, |gate| names.intern(&gate.name)),
-            asked: FitTarget::No,
+            fit_target: FitTarget::No,
             only_on: None,
             claim_names: ClaimName::all(names, pod),
             claims: claims.map(|name| names.intern(&name)).collect(),
@@ -134,7 +134,7 @@ fn kind(meta: &objects::Meta) -> Kind {
     } else if meta.is_owned_by("apps/v1", "StatefulSet") {
         Kind::Stateful
     } else if meta.owner_references.is_empty() {
-        Kind::Nobody
+        Kind::Unmanaged
     } else {
         Kind::Other
     }

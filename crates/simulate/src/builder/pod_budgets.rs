@@ -17,7 +17,7 @@ struct Budget {
     selector: LabelSelector,
     now: BudgetStatus,
     /// The status if all selected pods were healthy.
-    at_best: BudgetStatus,
+    when_healthy: BudgetStatus,
 }
 
 /// The PodDisruptionBudgets that block a pod's eviction.
@@ -26,7 +26,7 @@ pub(super) struct Blocking {
     /// The names of the budgets that currently block it.
     pub(super) now: Option<Box<[Name]>>,
     /// The eviction would be blocked even if all pods were healthy.
-    pub(super) is_for_good: bool,
+    pub(super) is_permanent: bool,
 }
 
 impl PodBudgets {
@@ -42,9 +42,12 @@ impl PodBudgets {
             let lets_unready_go = spec.unhealthy_pod_eviction_policy == "AlwaysAllow";
             all.entry(names.intern(&metadata.namespace)).or_default().push(Budget {
                 name: names.intern(&metadata.name),
-                selector: LabelSelector::of(names, selector),
-                now: BudgetStatus { is_exhausted: status.disruptions_allowed <= 0, lets_unready_go },
-                at_best: BudgetStatus { is_exhausted: is_closed, lets_unready_go },
+                selector: LabelSelector::from_object(names, selector),
+                now: BudgetStatus {
+                    is_exhausted: status.disruptions_allowed <= 0,
+                    allows_unready_eviction: lets_unready_go,
+                },
+                when_healthy: BudgetStatus { is_exhausted: is_closed, allows_unready_eviction: lets_unready_go },
             });
         }
         Self(all)
@@ -56,7 +59,7 @@ impl PodBudgets {
         let now = blocks(its.iter().map(|budget| budget.now), is_ready);
         Blocking {
             now: now.map(|_| its.iter().map(|budget| budget.name).collect()),
-            is_for_good: blocks(its.iter().map(|budget| budget.at_best), is_ready).is_some(),
+            is_permanent: blocks(its.iter().map(|budget| budget.when_healthy), is_ready).is_some(),
         }
     }
 }

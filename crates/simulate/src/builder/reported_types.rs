@@ -5,7 +5,7 @@
 
 use belay_core::labels::INSTANCE_TYPE;
 
-use crate::cluster::provider_labels::{AWS_MEMORY, is_of_families};
+use crate::cluster::provider_labels::{AWS_MEMORY, is_family_label};
 use crate::fresh::InstanceType;
 use crate::karpenter_metrics::{KarpenterMetrics, ReportedType};
 use crate::objects::{Requirement, Resources};
@@ -19,13 +19,13 @@ const VISIBLE_MEMORY: f64 = 0.925;
 const PODS_STEP: f64 = 0.5;
 
 /// Sets each type's offerings from the metrics, if any are reported.
-pub(super) fn offer(types: &mut [InstanceType], metrics: &KarpenterMetrics) {
+pub(super) fn apply_offerings(types: &mut [InstanceType], metrics: &KarpenterMetrics) {
     for one in types {
         let zones = metrics.instance_types.get(&one.name).into_iter().flat_map(|reported| &reported.offerings);
         let offerings = zones.flat_map(|(zone, all)| all.iter().map(move |(paid, one)| ((&**zone, &**paid), *one)));
         let offerings: Vec<_> = offerings.collect();
         if !offerings.is_empty() {
-            one.offer(&offerings);
+            one.set_offerings(&offerings);
         }
     }
 }
@@ -65,7 +65,7 @@ fn estimate(name: &str, reported: &ReportedType, model: &InstanceType, ratio: f6
         capacity.insert(resource.to_owned(), Quantity::from_units(units));
         allocatable.insert(resource.to_owned(), Quantity::from_units(units) - reserved);
     }
-    let mut requirements: Vec<_> = model.requirements.iter().filter(|one| is_of_families(&one.key)).cloned().collect();
+    let mut requirements: Vec<_> = model.requirements.iter().filter(|one| is_family_label(&one.key)).cloned().collect();
     requirements.push(Requirement::one_of(INSTANCE_TYPE, [name]));
     requirements.push(Requirement::one_of(AWS_MEMORY, [(reported.memory_bytes >> 20).to_string()]));
     Some(InstanceType {

@@ -6,10 +6,10 @@ use crate::objects::{Container, Pod, PodSpec, Resources};
 use crate::quantity::Quantity;
 
 /// Returns a pod's effective requests. During a resize, this is the maximum of the desired, allocated and actual values.
-pub(crate) fn of_pod(pod: &Pod) -> Resources {
+pub(crate) fn for_pod(pod: &Pod) -> Resources {
     let status = &pod.status;
     let statuses = || status.container_statuses.iter().chain(&status.init_container_statuses);
-    let spec = of_containers(&pod.spec, |container| Some(container.resources.requests.clone()));
+    let spec = aggregate_containers(&pod.spec, |container| Some(container.resources.requests.clone()));
     if statuses().all(|one| one.allocated_resources.is_none() && one.resources.is_none()) {
         return with_pod_level(spec, &pod.spec);
     }
@@ -26,14 +26,14 @@ pub(crate) fn of_pod(pod: &Pod) -> Resources {
     let granted = |container: &Container| amounts(container).0.cloned().or_else(|| asked(container));
     let has = |container: &Container| amounts(container).1.cloned().or_else(|| granted(container));
     let mut most = if is_infeasible { Resources::new() } else { spec };
-    raise(&mut most, &of_containers(&pod.spec, granted));
-    raise(&mut most, &of_containers(&pod.spec, has));
+    raise_to(&mut most, &aggregate_containers(&pod.spec, granted));
+    raise_to(&mut most, &aggregate_containers(&pod.spec, has));
     with_pod_level(most, &pod.spec)
 }
 
 /// Returns the effective requests of a new pod, given its spec after admission.
-pub(crate) fn of_spec(spec: &PodSpec) -> Resources {
-    with_pod_level(of_containers(spec, |container| Some(container.resources.requests.clone())), spec)
+pub(crate) fn for_spec(spec: &PodSpec) -> Resources {
+    with_pod_level(aggregate_containers(spec, |container| Some(container.resources.requests.clone())), spec)
 }
 
 fn with_pod_level(mut requests: Resources, spec: &PodSpec) -> Resources {
@@ -46,7 +46,7 @@ fn with_pod_level(mut requests: Resources, spec: &PodSpec) -> Resources {
     requests
 }
 
-fn of_containers<R: Borrow<Resources>>(spec: &PodSpec, of: impl Fn(&Container) -> Option<R>) -> Resources {
+fn aggregate_containers<R: Borrow<Resources>>(spec: &PodSpec, of: impl Fn(&Container) -> Option<R>) -> Resources {
     let mut total = Resources::new();
     for needed in spec.containers.iter().filter_map(&of) {
         add(&mut total, needed.borrow());
@@ -58,14 +58,14 @@ fn of_containers<R: Borrow<Resources>>(spec: &PodSpec, of: impl Fn(&Container) -
         if container.restart_policy == "Always" {
             add(&mut total, &needed);
             add(&mut sidecars, &needed);
-            raise(&mut most, &sidecars);
+            raise_to(&mut most, &sidecars);
         } else {
             let mut together = sidecars.clone();
             add(&mut together, &needed);
-            raise(&mut most, &together);
+            raise_to(&mut most, &together);
         }
     }
-    raise(&mut total, &most);
+    raise_to(&mut total, &most);
     total
 }
 
@@ -75,7 +75,7 @@ fn add(total: &mut Resources, more: &Resources) {
     }
 }
 
-fn raise(total: &mut Resources, to: &Resources) {
+fn raise_to(total: &mut Resources, to: &Resources) {
     for (name, amount) in to {
         let entry = total.entry(name.clone()).or_insert(*amount);
         *entry = (*entry).max(*amount);

@@ -8,20 +8,20 @@ use crate::cluster::{Options, PoolKind};
 use crate::objects::{self, Condition, NodeClaim};
 
 /// A node and its NodeClaim.
-pub(super) struct Source {
+pub(super) struct NodeSource {
     pub(super) node: objects::Node,
     pub(super) claim: Option<NodeClaim>,
     /// The Node object exists.
-    pub(super) is_there: bool,
+    pub(super) has_node_object: bool,
 }
 
-impl Source {
+impl NodeSource {
     pub(super) fn is_managed(&self, knows_claims: bool) -> bool {
         self.claim.is_some() || (!knows_claims && self.node.metadata.label(node_pool::KARPENTER).is_some())
     }
 
     pub(super) fn is_initialized(&self, knows_claims: bool) -> bool {
-        self.is_there && node::is_initialized(&self.node, self.is_managed(knows_claims))
+        self.has_node_object && node::is_initialized(&self.node, self.is_managed(knows_claims))
     }
 
     /// Returns whether the node was launched as a command's replacement. As in the plan, it accepts pods regardless of
@@ -46,7 +46,7 @@ impl Source {
         match &self.claim {
             Some(claim) => {
                 claim.metadata.deletion_timestamp.is_some()
-                    || Condition::true_one(&claim.status.conditions, "InstanceTerminating").is_some()
+                    || Condition::find_true(&claim.status.conditions, "InstanceTerminating").is_some()
             }
             None => false,
         }
@@ -58,7 +58,7 @@ impl Source {
             return Some((name.to_owned(), PoolKind::NodePool));
         }
         let group = options.group_label.as_ref().and_then(|key| meta.label(key));
-        let group = group.or_else(|| node_pool::of_labels(|key| meta.label(key)));
+        let group = group.or_else(|| node_pool::from_labels(|key| meta.label(key)));
         group.map(|name| (name.to_owned(), PoolKind::NodeGroup))
     }
 

@@ -3,37 +3,40 @@
 use belay_core::labels::INSTANCE_TYPE;
 
 use super::Builder;
-use super::source::Source;
-use crate::cluster::machine::with_counts;
-use crate::fresh::published::Published;
+use super::source::NodeSource;
+use crate::cluster::machine::with_slice_counts;
+use crate::fresh::published::PublishedDevices;
 use crate::objects::{Meta, ResourceSlice, ResourceSliceSpec};
 
 impl Builder {
     /// Gives each starting node the ResourceSlices of an initialized node of its type, or otherwise those configured for
     /// the type. Without them, a pod that waits for the node would get a second new node.
-    pub(super) fn expect_devices(&mut self, sources: &[Source]) {
-        let has_started = |source: &&Source| source.is_initialized(false);
+    pub(super) fn add_expected_devices(&mut self, sources: &[NodeSource]) {
+        let has_started = |source: &&NodeSource| source.is_initialized(false);
         if sources.iter().all(|source| has_started(&source)) {
             return;
         }
-        let published = Published::new(&self.devices);
+        let published = PublishedDevices::new(&self.devices);
         let mut expected = Vec::new();
         for meta in sources.iter().filter(|source| !has_started(source)).map(|source| &source.node.metadata) {
-            let Some(name) = meta.label(INSTANCE_TYPE).filter(|_| published.of(&meta.name).is_empty()) else {
+            let Some(name) = meta.label(INSTANCE_TYPE).filter(|_| published.slices_for_node(&meta.name).is_empty())
+            else {
                 continue;
             };
             let mut started = sources.iter().filter(has_started).map(|source| &source.node.metadata);
-            let of_live =
-                started.find(|other| other.label(INSTANCE_TYPE) == Some(name)).map(|other| published.of(&other.name));
-            let of_type = || Some(with_counts(&self.types.iter().find(|one| one.name == name)?.resource_slices));
+            let of_live = started
+                .find(|other| other.label(INSTANCE_TYPE) == Some(name))
+                .map(|other| published.slices_for_node(&other.name));
+            let of_type = || Some(with_slice_counts(&self.types.iter().find(|one| one.name == name)?.resource_slices));
             let slices = of_live.filter(|slices| !slices.is_empty()).or_else(of_type).unwrap_or_default();
-            expected.extend(slices.into_iter().enumerate().map(|(number, spec)| slice_of(&meta.name, number, spec)));
+            expected
+                .extend(slices.into_iter().enumerate().map(|(number, spec)| slice_for_node(&meta.name, number, spec)));
         }
         self.devices.slices.extend(expected.into_iter().map(|slice| (slice.metadata.name.clone(), slice)));
     }
 }
 
-fn slice_of(node: &str, number: usize, mut spec: ResourceSliceSpec) -> ResourceSlice {
+fn slice_for_node(node: &str, number: usize, mut spec: ResourceSliceSpec) -> ResourceSlice {
     let is_named_after_its_node = spec.pool.name.is_empty() || spec.pool.name == spec.node_name;
     spec.pool.name = if is_named_after_its_node { node.to_owned() } else { format!("{node}/{}", spec.pool.name) };
     node.clone_into(&mut spec.node_name);

@@ -24,7 +24,7 @@ const ZONE_LABELS: [(&str, &str); 4] = [
 ];
 
 /// The separator of zones in a label value (`k8s.io/component-helpers/storage/volume`, `LabelZonesToSet`).
-const BETWEEN_ZONES: &str = "__";
+const ZONE_SEPARATOR: &str = "__";
 
 /// The provisioner of a StorageClass for statically provisioned volumes.
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
@@ -71,16 +71,16 @@ impl Storage {
 }
 
 /// A resolver for the volumes of pods.
-pub(super) struct Finder<'a> {
+pub(super) struct VolumeResolver<'a> {
     pub(super) storage: &'a Storage,
-    pub(super) seen: &'a BTreeSet<objects::Kind>,
+    pub(super) read_kinds: &'a BTreeSet<objects::Kind>,
     pub(super) selection: &'a Selection,
     pub(super) nodes: &'a IdVec<NodeId, Node>,
 }
 
-impl Finder<'_> {
+impl VolumeResolver<'_> {
     /// Resolves a pod's PersistentVolumeClaims. `is_shared` returns whether another pod also uses a claim.
-    pub(super) fn find(
+    pub(super) fn resolve(
         &self,
         names: &mut Names,
         namespace: &str,
@@ -96,7 +96,7 @@ impl Finder<'_> {
         for claim in claims {
             let name = names.text(*claim).to_owned();
             let problem = match self.storage.claims.get(&format!("{namespace}/{name}")) {
-                None => Some(self.missing(objects::Kind::PersistentVolumeClaim, &name)),
+                None => Some(self.missing_message(objects::Kind::PersistentVolumeClaim, &name)),
                 Some(object) if object.metadata.deletion_timestamp.is_some() => {
                     Some(format!("PersistentVolumeClaim {name} is being deleted"))
                 }
@@ -108,27 +108,33 @@ impl Finder<'_> {
                 {
                     Some(format!("PersistentVolumeClaim {name} is ReadWriteOncePod and another pod also uses it"))
                 }
-                Some(object) => self.claim(names, object, &mut found).err(),
+                Some(object) => self.add_claim(names, object, &mut found).err(),
             };
             found.problem = found.problem.or(problem.map(Into::into));
         }
         found
     }
 
-    fn missing(&self, kind: objects::Kind, name: &str) -> String {
+    fn missing_message(&self, kind: objects::Kind, name: &str) -> String {
         format!(
             "{} {name} {}",
             kind.name(),
-            if self.seen.contains(&kind) { "does not exist" } else { "is missing from the input" }
+            if self.read_kinds.contains(&kind) { "does not exist" } else { "is missing from the input" }
         )
     }
 
-    fn claim(&self, names: &mut Names, claim: &PersistentVolumeClaim, found: &mut PodVolumes) -> Result<(), String> {
+    fn add_claim(
+        &self,
+        names: &mut Names,
+        claim: &PersistentVolumeClaim,
+        found: &mut PodVolumes,
+    ) -> Result<(), String> {
         let (name, spec) = (&claim.metadata.name, &claim.spec);
         if !spec.volume_name.is_empty() {
             let volume = self.storage.volumes.get(&spec.volume_name);
-            let volume = volume.ok_or_else(|| self.missing(objects::Kind::PersistentVolume, &spec.volume_name))?;
-            self.volume(names, volume, found);
+            let volume =
+                volume.ok_or_else(|| self.missing_message(objects::Kind::PersistentVolume, &spec.volume_name))?;
+            self.add_volume(names, volume, found);
             return Ok(());
         }
         let class =
@@ -142,12 +148,12 @@ impl Finder<'_> {
             return Err(format!("PersistentVolumeClaim {name} is not bound yet (volumeBindingMode: Immediate)"));
         }
         if class.provisioner == NO_PROVISIONER {
-            let fitting = self.storage.volumes.values().filter(|volume| fits(volume, claim, &class.metadata.name));
+            let fitting = self.storage.volumes.values().filter(|volume| can_bind(volume, claim, &class.metadata.name));
             let mut any = NodeSet::none(self.nodes.len());
             for volume in fitting {
-                any.add(&self.reach(names, volume));
+                any.union_with(&self.reachable_nodes(names, volume));
             }
-            found.reachable_from.keep(&any);
+            found.reachable_from.intersect_with(&any);
             found.terms.push(Vec::new());
             return Ok(());
         }
@@ -163,23 +169,23 @@ impl Finder<'_> {
                     match_fields: Vec::new(),
                 })
                 .collect();
-            let reachable = self.of_terms(names, &terms);
-            found.reachable_from.keep(&reachable);
+            let reachable = self.nodes_matching(names, &terms);
+            found.reachable_from.intersect_with(&reachable);
             found.terms.push(for_new_nodes(names, &terms));
         }
         Ok(())
     }
 
-    fn volume(&self, names: &mut Names, volume: &PersistentVolume, found: &mut PodVolumes) {
-        found.reachable_from.keep(&self.reach(names, volume));
+    fn add_volume(&self, names: &mut Names, volume: &PersistentVolume, found: &mut PodVolumes) {
+        found.reachable_from.intersect_with(&self.reachable_nodes(names, volume));
         if let Some(required) = &volume.spec.node_affinity.required {
             found.terms.push(for_new_nodes(names, &required.node_selector_terms));
         }
         for (key, today) in ZONE_LABELS {
             if let Some(zones) = volume.metadata.label(key) {
-                let values = zones.split(BETWEEN_ZONES).map(str::to_owned).collect();
+                let values = zones.split(ZONE_SEPARATOR).map(str::to_owned).collect();
                 let is_there = objects::Expression { key: today.to_owned(), operator: "In".to_owned(), values };
-                found.terms.push(vec![[Expression::of(names, &is_there)].into()]);
+                found.terms.push(vec![[Expression::from_object(names, &is_there)].into()]);
             }
         }
         let driver = match (&volume.spec.csi, &volume.spec.aws_elastic_block_store) {
@@ -193,17 +199,17 @@ impl Finder<'_> {
     }
 
     /// Returns the nodes that match a volume's node affinity and zone labels.
-    fn reach(&self, names: &mut Names, volume: &PersistentVolume) -> NodeSet {
+    fn reachable_nodes(&self, names: &mut Names, volume: &PersistentVolume) -> NodeSet {
         let mut set = match &volume.spec.node_affinity.required {
-            Some(required) => self.of_terms(names, &required.node_selector_terms),
+            Some(required) => self.nodes_matching(names, &required.node_selector_terms),
             None => NodeSet::all(self.nodes.len()),
         };
         for (key, today) in ZONE_LABELS {
             let Some(zones) = volume.metadata.label(key) else { continue };
-            let zones: Vec<Name> = zones.split(BETWEEN_ZONES).map(|zone| names.intern(zone)).collect();
+            let zones: Vec<Name> = zones.split(ZONE_SEPARATOR).map(|zone| names.intern(zone)).collect();
             let keys = [names.intern(key), names.intern(today)];
             let any: Vec<Name> = ZONE_LABELS.iter().map(|(key, _)| names.intern(key)).collect();
-            set.keep(&NodeSet::of(self.nodes.len(), |node| {
+            set.intersect_with(&NodeSet::from_fn(self.nodes.len(), |node| {
                 let node = &self.nodes[node];
                 let value = keys.iter().find_map(|key| node.label(*key));
                 // A node without zone labels is assumed to be in a single-zone cluster.
@@ -213,11 +219,11 @@ impl Finder<'_> {
         set
     }
 
-    fn of_terms(&self, names: &mut Names, terms: &[objects::NodeTerm]) -> NodeSet {
+    fn nodes_matching(&self, names: &mut Names, terms: &[objects::NodeTerm]) -> NodeSet {
         let mut any = NodeSet::none(self.nodes.len());
         for term in terms {
-            let term = NodeTerm::of(names, term);
-            any.add(&self.selection.of_term(names, &term));
+            let term = NodeTerm::from_object(names, term);
+            any.union_with(&self.selection.matching_term(names, &term));
         }
         any
     }
@@ -226,7 +232,7 @@ impl Finder<'_> {
     fn attach(&self, names: &mut Names, volume: &str, driver: &str, found: &mut PodVolumes) {
         let is_needed = self.storage.csi_drivers.get(driver);
         if is_needed.is_some_and(|driver| driver.spec.prevent_pod_scheduling_if_missing) {
-            found.reachable_from.keep(&NodeSet::of(self.nodes.len(), |node| {
+            found.reachable_from.intersect_with(&NodeSet::from_fn(self.nodes.len(), |node| {
                 let node = self.storage.csi_nodes.get(names.text(self.nodes[node].name));
                 node.is_some_and(|node| node.spec.drivers.iter().any(|other| other.name == driver))
             }));
@@ -235,8 +241,13 @@ impl Finder<'_> {
     }
 
     /// Computes the attached volumes and attachment limits of each node.
-    pub(super) fn on_nodes(&self, names: &mut Names, of_pods: Vec<PodVolumes>, pods: &IdVec<PodId, Pod>) -> Volumes {
-        let mut all = Volumes { of_pods, ..Volumes::default() };
+    pub(super) fn build_volumes(
+        &self,
+        names: &mut Names,
+        of_pods: Vec<PodVolumes>,
+        pods: &IdVec<PodId, Pod>,
+    ) -> Volumes {
+        let mut all = Volumes { by_pod: of_pods, ..Volumes::default() };
         for (number, node) in self.nodes.iter_enumerated() {
             let csi = self.storage.csi_nodes.get(names.text(node.name));
             for driver in csi.iter().flat_map(|node| &node.spec.drivers) {
@@ -253,7 +264,7 @@ impl Finder<'_> {
         };
         for pod in pods {
             let Some((node, volumes)) = pod.node.zip(pod.volumes) else { continue };
-            for (driver, volume) in &all.of_pods[volumes as usize].attached {
+            for (driver, volume) in &all.by_pod[volumes as usize].attached {
                 put(node, *driver, *volume);
             }
         }
@@ -285,11 +296,11 @@ fn for_new_nodes(names: &mut Names, terms: &[objects::NodeTerm]) -> Vec<Box<[Exp
             && !term.match_expressions.iter().any(is_host)
     };
     let terms = terms.iter().filter(can_match);
-    terms.map(|term| term.match_expressions.iter().map(|one| Expression::of(names, one)).collect()).collect()
+    terms.map(|term| term.match_expressions.iter().map(|one| Expression::from_object(names, one)).collect()).collect()
 }
 
 /// Returns whether the volume is available and can be bound to the claim.
-fn fits(volume: &PersistentVolume, claim: &PersistentVolumeClaim, class: &str) -> bool {
+fn can_bind(volume: &PersistentVolume, claim: &PersistentVolumeClaim, class: &str) -> bool {
     let spec = &volume.spec;
     let storage = |resources: &objects::Resources| resources.get("storage").copied().unwrap_or(Quantity::ZERO);
     spec.storage_class_name == class

@@ -6,31 +6,31 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use super::expression::Expression;
 use super::shape::NodeTerm;
 use super::{Resource, Selection};
-use crate::devices::{Allocation, Catalog, DeviceId, Inventory, Refusal, Spec, Usage};
+use crate::devices::{Allocation, AllocationError, Catalog, ClaimSpecId, DeviceId, Inventory, Usage};
 use crate::ids::{NodeId, PodId};
 use crate::names::{Name, Names};
 use crate::node_set::NodeSet;
 use crate::objects;
-use crate::reason::{Reason, Why};
+use crate::reason::{Reason, ReasonDetail};
 
 /// The maximum number of pods that can share a ResourceClaim (`k8s.io/api/resource/v1`,
 /// `ResourceClaimReservedForMaxSize`).
-pub(crate) const MOST_RESERVATIONS: u32 = 256;
+pub(crate) const MAX_RESERVATIONS: u32 = 256;
 
 /// The placeholder amount of an extended resource that a DeviceClass backs. The node's devices set the real limit.
 /// The value exceeds any request, and is small enough to sum without overflow.
 const BY_CLASS: i64 = 1 << 48;
 
 /// Marks each DeviceClass-backed resource that the node does not advertise itself.
-pub(crate) fn back_by_class(allocatable: &mut [i64], devices: &Devices) {
-    for resource in &devices.by_class {
+pub(crate) fn mark_class_backed(allocatable: &mut [i64], devices: &Devices) {
+    for resource in &devices.class_backed {
         let has = &mut allocatable[resource.0 as usize];
         *has = if *has == 0 { BY_CLASS } else { *has };
     }
 }
 
 /// Returns whether a node provides the resource through a DeviceClass.
-pub(crate) fn is_by_class(allocatable: &[i64], resource: Resource) -> bool {
+pub(crate) fn is_class_backed(allocatable: &[i64], resource: Resource) -> bool {
     allocatable[resource.0 as usize] == BY_CLASS
 }
 
@@ -46,11 +46,11 @@ pub(crate) struct ClaimName {
 }
 
 impl ClaimName {
-    pub(crate) fn of(names: &mut Names, claim: &objects::Claim) -> Self {
+    pub(crate) fn from_object(names: &mut Names, claim: &objects::Claim) -> Self {
         Self {
             name: names.intern(&claim.name),
-            claim: names.intern_some(&claim.resource_claim_name),
-            template: names.intern_some(&claim.resource_claim_template_name),
+            claim: names.intern_nonempty(&claim.resource_claim_name),
+            template: names.intern_nonempty(&claim.resource_claim_template_name),
         }
     }
 
@@ -58,7 +58,7 @@ impl ClaimName {
     pub(crate) fn all(names: &mut Names, pod: &objects::Pod) -> Box<[Self]> {
         let mut all = Vec::new();
         for claim in &pod.spec.resource_claims {
-            let mut one = Self::of(names, claim);
+            let mut one = Self::from_object(names, claim);
             match pod.status.resource_claim_statuses.iter().find(|status| status.name == claim.name) {
                 // The ResourceClaim controller determined that no claim is needed.
                 Some(status) if status.resource_claim_name.is_empty() => continue,
@@ -67,13 +67,13 @@ impl ClaimName {
             }
             all.push(one);
         }
-        let extended = names.intern_some(&pod.status.extended_resource_claim_status.resource_claim_name);
+        let extended = names.intern_nonempty(&pod.status.extended_resource_claim_status.resource_claim_name);
         all.extend(extended.is_some().then_some(Self { name: Name::NONE, claim: extended, template: Name::NONE }));
         all.into()
     }
 
     /// Returns the reference that a replacement pod would have, without generated claims.
-    pub(crate) fn of_next_pod(&self) -> Option<Self> {
+    pub(crate) fn for_replacement_pod(&self) -> Option<Self> {
         let claim = if self.template.is_some() { Name::NONE } else { self.claim };
         self.name.is_some().then_some(Self { claim, ..*self })
     }
@@ -92,7 +92,7 @@ pub(crate) struct PodClaims {
 pub(crate) struct PodClaim {
     /// The name in `spec.resourceClaims`, or the name of the extended resource.
     pub(crate) name: Name,
-    pub(crate) spec: Spec,
+    pub(crate) spec: ClaimSpecId,
     pub(crate) kind: ClaimKind,
 }
 
@@ -111,26 +111,26 @@ pub(crate) enum ClaimKind {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClaimState {
     /// `None` until the claim is allocated.
-    pub(crate) held: Option<Arc<Held>>,
+    pub(crate) held: Option<Arc<AllocatedClaim>>,
     /// The number of consumers that the claim is reserved for.
     pub(crate) reservations: u32,
 }
 
 /// The devices of an allocated ResourceClaim.
 #[derive(Clone, Debug)]
-pub(crate) struct Held {
-    pub(crate) devices: HeldDevices,
+pub(crate) struct AllocatedClaim {
+    pub(crate) devices: AllocatedDevices,
     /// The nodes that can access the devices. `None` if all nodes can, or if no other pod uses the claim.
     pub(crate) reach: Option<Reachable>,
 }
 
 /// The source of an allocated claim's devices.
 #[derive(Clone, Debug)]
-pub(crate) enum HeldDevices {
+pub(crate) enum AllocatedDevices {
     /// Devices from published ResourceSlices.
     Live(Allocation),
     /// Devices of the new node for `pod`, for its claim at index `place`. They depend on the node's final instance type.
-    Fresh { pod: PodId, place: usize },
+    OnNewNode { pod: PodId, place: usize },
 }
 
 /// The nodes that can access a claim's devices.
@@ -143,19 +143,19 @@ pub(crate) struct Reachable {
 
 impl Reachable {
     /// Selects the nodes that match any of the terms.
-    pub(crate) fn of(names: &Names, selection: &Selection, terms: &[NodeTerm]) -> Self {
+    pub(crate) fn from_terms(names: &Names, selection: &Selection, terms: &[NodeTerm]) -> Self {
         let mut nodes = selection.none();
         for term in terms {
-            nodes.add(&selection.of_term(names, term));
+            nodes.union_with(&selection.matching_term(names, term));
         }
-        let for_fresh = terms.iter().filter(|term| term.allows_fresh_nodes(names));
+        let for_fresh = terms.iter().filter(|term| term.allows_new_nodes(names));
         Self { nodes, terms: for_fresh.map(|term| term.expressions.clone()).collect() }
     }
 }
 
 /// A summary of the published devices that a request selects.
 #[derive(Debug)]
-pub(crate) struct Selects {
+pub(crate) struct SelectedDevices {
     pub(crate) drivers: BTreeSet<String>,
     /// The first device that is not local to a node.
     pub(crate) non_local: Option<DeviceId>,
@@ -178,19 +178,19 @@ pub(crate) struct Devices {
     pub(crate) claims: Vec<ClaimState>,
     pub(crate) claim_names: Vec<Name>,
     /// The distinct sets of claims that pods have.
-    pub(crate) of_pods: Vec<PodClaims>,
+    pub(crate) pod_claims: Vec<PodClaims>,
     /// For each entry of `pod_claims`, the nodes on which a device selector may fail to evaluate. Computed lazily.
     pub(crate) failing: Vec<OnceLock<NodeSet>>,
     /// For each entry of `pod_claims`, the nodes that could satisfy it with no devices allocated. Computed lazily.
     pub(crate) capable: Vec<OnceLock<NodeSet>>,
     /// A cache of the devices that each request of a spec selects.
-    pub(crate) selects: Mutex<HashMap<Spec, Arc<[Selects]>>>,
+    pub(crate) selects: Mutex<HashMap<ClaimSpecId, Arc<[SelectedDevices]>>>,
     /// Nodes whose free devices are unknown, because the ResourceClaims of their pods were not read.
     pub(crate) unknown: NodeSet,
     /// Kinds that are required to evaluate claims but were not read.
     pub(crate) unread: Vec<objects::Kind>,
     /// Extended resources that a DeviceClass backs.
-    pub(crate) by_class: Vec<Resource>,
+    pub(crate) class_backed: Vec<Resource>,
     /// The interned expressions of the ResourceSlices' node selectors, which allocations reuse.
     pub(crate) expressions: HashMap<objects::Expression, Expression>,
 }
@@ -198,7 +198,7 @@ pub(crate) struct Devices {
 /// The claims of a pod that still need devices.
 #[derive(Debug, Default)]
 pub(crate) struct Unallocated {
-    pub(crate) specs: Vec<Spec>,
+    pub(crate) specs: Vec<ClaimSpecId>,
     /// The index of each spec in the pod's claims.
     pub(crate) places: Vec<usize>,
 }
@@ -212,7 +212,7 @@ impl Unallocated {
             let needs_devices = match claim.kind {
                 ClaimKind::Own => true,
                 ClaimKind::Shared(number) => states[number as usize].held.is_none(),
-                ClaimKind::Extended(resource) => is_by_class(allocatable, resource),
+                ClaimKind::Extended(resource) => is_class_backed(allocatable, resource),
             };
             if needs_devices {
                 self.specs.push(claim.spec);
@@ -224,7 +224,7 @@ impl Unallocated {
 
 impl PodClaims {
     /// Returns whether the pod has `spec.resourceClaims`, and not only extended resources.
-    pub(crate) fn are_named(&self) -> bool {
+    pub(crate) fn has_explicit_claims(&self) -> bool {
         self.missing.is_some() || self.all.iter().any(|claim| !matches!(claim.kind, ClaimKind::Extended(_)))
     }
 
@@ -237,9 +237,9 @@ impl PodClaims {
     }
 
     /// Returns why the pod is unschedulable if one of its claims cannot be resolved.
-    pub(crate) fn not_found(&self) -> Option<(Name, Why)> {
+    pub(crate) fn not_found(&self) -> Option<(Name, ReasonDetail)> {
         let (claim, message) = self.missing.as_ref()?;
-        Some((*claim, Why { reason: Reason::ClaimNotFound, message: message.to_string() }))
+        Some((*claim, ReasonDetail { reason: Reason::ClaimNotFound, message: message.to_string() }))
     }
 }
 
@@ -253,9 +253,9 @@ impl PodClaim {
 
 impl Devices {
     /// Returns the devices that each request of a claim selects.
-    pub(crate) fn selects(&self, spec: Spec) -> Arc<[Selects]> {
+    pub(crate) fn selects(&self, spec: ClaimSpecId) -> Arc<[SelectedDevices]> {
         let sum_up = |selected: &[DeviceId]| {
-            let mut selects = Selects { drivers: BTreeSet::new(), non_local: None, nodes: self.nodes.clone() };
+            let mut selects = SelectedDevices { drivers: BTreeSet::new(), non_local: None, nodes: self.nodes.clone() };
             selects.nodes.clear();
             for (id, device) in selected.iter().map(|id| (*id, self.inventory.device(*id))) {
                 if !selects.drivers.contains(device.driver) {
@@ -276,7 +276,7 @@ impl Devices {
     /// Returns the nodes whose local devices could satisfy `pod_claims[claims]` with no devices allocated.
     pub(crate) fn capable(&self, claims: u32) -> &NodeSet {
         self.capable[claims as usize].get_or_init(|| {
-            let specs: Vec<Spec> = self.of_pods[claims as usize].all.iter().map(|claim| claim.spec).collect();
+            let specs: Vec<ClaimSpecId> = self.pod_claims[claims as usize].all.iter().map(|claim| claim.spec).collect();
             let mut nodes = self.nodes.clone();
             let lacks =
                 |node: &NodeId| self.inventory.allocate(&self.catalog, &self.unused, node.raw(), &specs).is_err();
@@ -289,8 +289,8 @@ impl Devices {
     pub(crate) fn failing(&self, claims: u32, selection: &Selection) -> &NodeSet {
         self.failing[claims as usize].get_or_init(|| {
             let mut nodes = selection.none();
-            let all = self.of_pods[claims as usize].all.iter();
-            for device in all.flat_map(|claim| self.inventory.failing(&self.catalog, claim.spec)) {
+            let all = self.pod_claims[claims as usize].all.iter();
+            for device in all.flat_map(|claim| self.inventory.selector_failures(&self.catalog, claim.spec)) {
                 let Some(node) = self.inventory.device(device).node else { return selection.all() };
                 nodes.insert(NodeId::from_raw(node));
             }
@@ -308,8 +308,8 @@ impl Devices {
     ) -> Option<String> {
         claims.shared().find_map(|(claim, number)| {
             let (state, name) = (&states[number], names.text(self.claim_names[number]));
-            let what = if state.reservations >= MOST_RESERVATIONS {
-                format!("ResourceClaim {name} is already reserved for the maximum of {MOST_RESERVATIONS} pods")
+            let what = if state.reservations >= MAX_RESERVATIONS {
+                format!("ResourceClaim {name} is already reserved for the maximum of {MAX_RESERVATIONS} pods")
             } else if state.held.as_ref()?.reach.as_ref().is_some_and(|reach| !reaches(reach)) {
                 format!("ResourceClaim {name} is already allocated to devices that the node cannot access")
             } else {
@@ -325,7 +325,7 @@ impl Devices {
         names: &Names,
         (inventory, usage, node): (&Inventory, &Usage, u32),
         (claims, unallocated): (&PodClaims, &Unallocated),
-        refusal: Refusal,
+        refusal: AllocationError,
     ) -> String {
         let what = inventory.explain(&self.catalog, usage, node, &unallocated.specs, refusal);
         match unallocated.places.get(refusal.claim()) {

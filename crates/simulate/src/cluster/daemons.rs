@@ -46,7 +46,7 @@ impl Daemon {
     pub(crate) fn nodes(&self, names: &Names, shapes: &[Arc<Shape>], selection: &Selection) -> NodeSet {
         let shape = &shapes[self.shape as usize];
         let mut nodes = selection.by_affinity(names, shape);
-        nodes.keep(&selection.by_taints(names, &shape.tolerations, false));
+        nodes.intersect_with(&selection.by_taints(names, &shape.tolerations, false));
         nodes
     }
 

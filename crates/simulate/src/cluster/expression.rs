@@ -57,16 +57,16 @@ impl Expression {
     }
 
     /// Creates an expression that matches exactly this value.
-    pub(crate) fn is(names: &mut Names, key: &str, value: &str) -> Self {
+    pub(crate) fn equals(names: &mut Names, key: &str, value: &str) -> Self {
         Self::new(names, key, "In", &[value.to_owned()])
     }
 
     /// Like [`Self::equals`], for a key and value that are already interned.
-    pub(crate) fn one_of(key: Name, value: Name) -> Self {
+    pub(crate) fn equals_interned(key: Name, value: Name) -> Self {
         Self { key, operator: Operator::In, values: [value].into(), number: None }
     }
 
-    pub(crate) fn of(names: &mut Names, expression: &objects::Expression) -> Self {
+    pub(crate) fn from_object(names: &mut Names, expression: &objects::Expression) -> Self {
         Self::new(names, &expression.key, &expression.operator, &expression.values)
     }
 
@@ -108,10 +108,10 @@ pub(crate) fn labels<'a>(names: &mut Names, labels: impl IntoIterator<Item = (&'
 pub(crate) struct LabelSelector(pub(crate) Box<[Expression]>);
 
 impl LabelSelector {
-    pub(crate) fn of(names: &mut Names, selector: &objects::LabelSelector) -> Self {
+    pub(crate) fn from_object(names: &mut Names, selector: &objects::LabelSelector) -> Self {
         let mut all: Vec<_> =
-            selector.match_labels.iter().map(|(key, value)| Expression::is(names, key, value)).collect();
-        all.extend(selector.match_expressions.iter().map(|expression| Expression::of(names, expression)));
+            selector.match_labels.iter().map(|(key, value)| Expression::equals(names, key, value)).collect();
+        all.extend(selector.match_expressions.iter().map(|expression| Expression::from_object(names, expression)));
         Self::all_of(all)
     }
 

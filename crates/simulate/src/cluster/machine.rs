@@ -10,14 +10,14 @@ use crate::objects::{Device, DeviceAttribute, ResourceSliceSpec};
 ///
 /// Real pool names cannot contain a space, so no DeviceTaintRule selects these pools. A space also sorts before every
 /// valid character, which preserves the pool order that allocation depends on.
-const FRESH: &str = " (new)";
+const NEW_NODE_SUFFIX: &str = " (new)";
 
 /// Attributes whose names contain one of these words are always treated as unique to a machine.
 const IDENTIFYING: [&str; 6] = ["uuid", "guid", "serial", "macaddress", "hwaddr", "wwn"];
 
 /// The minimum number of devices that must all differ in any other attribute before it is treated as unique. Two
 /// different values could just be two hardware models.
-const ENOUGH_TO_COMPARE: usize = 3;
+const MIN_DEVICES_TO_COMPARE: usize = 3;
 
 /// The devices of a new node, with none allocated.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl Machine {
     pub(crate) const NODE: u32 = 0;
 
     /// Copies the devices of a reference node. `nodes[0]` has its slices, and the other entries have those of its peers.
-    pub(crate) fn like(catalog: &mut Catalog, origin: Origin, nodes: &[Vec<ResourceSliceSpec>]) -> Self {
+    pub(crate) fn from_reference_node(catalog: &mut Catalog, origin: Origin, nodes: &[Vec<ResourceSliceSpec>]) -> Self {
         let (mut slices, peers) =
             nodes.split_first().map_or((Vec::new(), &[][..]), |(own, peers)| (own.clone(), peers));
         let mut places: HashMap<String, usize> = HashMap::new();
@@ -65,13 +65,13 @@ impl Machine {
                 device.taints.retain(|taint| !others.is_empty() && is_of_all(taint));
             }
         }
-        Self::new(catalog, origin, slices, identifying(nodes))
+        Self::new(catalog, origin, slices, identifying_attributes(nodes))
     }
 
     /// Creates a machine from the ResourceSlices configured for an instance type.
-    pub(crate) fn of_type(catalog: &mut Catalog, given: &[ResourceSliceSpec]) -> Self {
-        let slices = with_counts(given);
-        let identifying = identifying(std::slice::from_ref(&slices));
+    pub(crate) fn from_instance_type(catalog: &mut Catalog, given: &[ResourceSliceSpec]) -> Self {
+        let slices = with_slice_counts(given);
+        let identifying = identifying_attributes(std::slice::from_ref(&slices));
         Self::new(catalog, Origin::InstanceType, slices, identifying)
     }
 
@@ -82,22 +82,23 @@ impl Machine {
         identifying: BTreeSet<String>,
     ) -> Self {
         for slice in &mut slices {
-            FRESH.clone_into(&mut slice.node_name);
+            NEW_NODE_SUFFIX.clone_into(&mut slice.node_name);
             (slice.node_selector, slice.all_nodes, slice.per_device_node_selection) = (None, false, false);
-            slice.pool.name.push_str(FRESH);
+            slice.pool.name.push_str(NEW_NODE_SUFFIX);
             for device in &mut slice.devices {
                 (device.node_name, device.node_selector, device.all_nodes) = (String::new(), None, false);
-                let own = device.attributes.iter_mut().filter(|(name, _)| identifying.contains(id(name)));
-                own.for_each(|(_, value)| renew(value));
+                let own = device.attributes.iter_mut().filter(|(name, _)| identifying.contains(attribute_id(name)));
+                own.for_each(|(_, value)| make_unique(value));
             }
         }
-        let inventory = Inventory::new(catalog, &slices.iter().collect::<Vec<_>>(), &[(FRESH, &BTreeMap::new())]);
+        let inventory =
+            Inventory::new(catalog, &slices.iter().collect::<Vec<_>>(), &[(NEW_NODE_SUFFIX, &BTreeMap::new())]);
         Self { inventory, slices, origin, identifying }
     }
 
     /// Returns the name of a resource pool on the new node `node`. Drivers name pools after their node.
     pub(crate) fn pool_on(&self, pool: &str, node: &str) -> String {
-        let pool = pool.strip_suffix(FRESH).unwrap_or(pool);
+        let pool = pool.strip_suffix(NEW_NODE_SUFFIX).unwrap_or(pool);
         match &self.origin {
             _ if pool.is_empty() => node.to_owned(),
             Origin::Node(model, _) if pool.contains(model) => pool.replacen(model, node, 1),
@@ -107,7 +108,7 @@ impl Machine {
 }
 
 /// Returns configured ResourceSlices with `resourceSliceCount` computed where it is unset.
-pub(crate) fn with_counts(given: &[ResourceSliceSpec]) -> Vec<ResourceSliceSpec> {
+pub(crate) fn with_slice_counts(given: &[ResourceSliceSpec]) -> Vec<ResourceSliceSpec> {
     let mut slices = given.to_vec();
     for slice in &mut slices {
         let of_pool =
@@ -118,8 +119,8 @@ pub(crate) fn with_counts(given: &[ResourceSliceSpec]) -> Vec<ResourceSliceSpec>
 }
 
 /// Returns a resource pool's name on the reference node.
-pub(crate) fn pool_of_model(pool: &str) -> &str {
-    pool.strip_suffix(FRESH).unwrap_or(pool)
+pub(crate) fn reference_pool_name(pool: &str) -> &str {
+    pool.strip_suffix(NEW_NODE_SUFFIX).unwrap_or(pool)
 }
 
 /// Finds a peer's device with the same name, or otherwise the one at the same position for the driver.
@@ -130,16 +131,16 @@ fn counterpart<'a>(slices: &'a [ResourceSliceSpec], driver: &str, name: &str, pl
 }
 
 /// Returns an attribute's name without its domain.
-pub(crate) fn id(name: &str) -> &str {
+pub(crate) fn attribute_id(name: &str) -> &str {
     name.rsplit('/').next().unwrap_or(name)
 }
 
 /// Returns the attributes that uniquely identify the devices of these nodes.
-fn identifying(nodes: &[Vec<ResourceSliceSpec>]) -> BTreeSet<String> {
+fn identifying_attributes(nodes: &[Vec<ResourceSliceSpec>]) -> BTreeSet<String> {
     let mut seen: BTreeMap<&str, (usize, HashSet<&DeviceAttribute>)> = BTreeMap::new();
     let devices = nodes.iter().flatten().flat_map(|slice| &slice.devices);
     for (name, value) in devices.flat_map(|device| &device.attributes) {
-        let (count, values) = seen.entry(id(name)).or_default();
+        let (count, values) = seen.entry(attribute_id(name)).or_default();
         *count += 1;
         values.insert(value);
     }
@@ -148,14 +149,14 @@ fn identifying(nodes: &[Vec<ResourceSliceSpec>]) -> BTreeSet<String> {
         let name = name.to_lowercase().replace('_', "");
         name == "mac"
             || IDENTIFYING.iter().any(|word| name.contains(word))
-            || (are_several && *count >= ENOUGH_TO_COMPARE && values.len() == *count)
+            || (are_several && *count >= MIN_DEVICES_TO_COMPARE && values.len() == *count)
     });
     own.map(|(name, _)| name.to_owned()).collect()
 }
 
 /// Replaces a value with one that no existing device has. Equal values remain equal, because the partitions of a device
 /// share its UUID.
-fn renew(value: &mut DeviceAttribute) {
+fn make_unique(value: &mut DeviceAttribute) {
     for text in value.string.iter_mut().chain(&mut value.strings) {
         // Keep a type prefix such as `GPU-` or `MIG-`. Encode the rest in letters that are not hexadecimal digits.
         let kind = text

@@ -12,7 +12,7 @@ pub(crate) const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
 
 /// How long Karpenter protects a node that it nominated for a pod: twice the maximum batch duration
 /// (`pkg/controllers/state/statenode.go`, `nominationWindow`).
-pub(crate) const NOMINATED_FOR: SignedDuration = SignedDuration::from_secs(20);
+pub(crate) const NOMINATION_WINDOW: SignedDuration = SignedDuration::from_secs(20);
 
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent, and most combinations occur")]
 #[derive(Clone, Debug)]
@@ -23,7 +23,7 @@ pub(crate) struct Node {
     pub(crate) taints: Box<[Taint]>,
     pub(crate) is_cordoned: bool,
     /// The Node object exists. Otherwise there is only a NodeClaim.
-    pub(crate) is_there: bool,
+    pub(crate) has_node_object: bool,
     pub(crate) pool: Option<PoolId>,
     /// Karpenter manages the node.
     pub(crate) is_managed: bool,
@@ -47,7 +47,7 @@ pub(crate) struct Node {
     /// `consolidateAfter` has expired.
     pub(crate) is_consolidatable: bool,
     /// The annotation that blocks removal: `karpenter.sh/do-not-disrupt` or Cluster Autoscaler's `scale-down-disabled`.
-    pub(crate) kept_by: Option<&'static str>,
+    pub(crate) blocking_annotation: Option<&'static str>,
     /// The pending pod that Karpenter nominated the node for.
     pub(crate) nominated_for: Option<Name>,
     pub(crate) instance_type: Option<Name>,

@@ -13,7 +13,7 @@ use crate::names::{Name, Names};
 /// The nodes that can be launched.
 #[derive(Debug, Default)]
 pub(crate) struct Offers {
-    pub(crate) types: Vec<Type>,
+    pub(crate) types: Vec<OfferedType>,
     /// In Karpenter's order, highest weight first. For `fit` and `template`, node groups follow the NodePools.
     pub(crate) templates: Vec<Template>,
     /// NodePools with no known or available instance type.
@@ -31,7 +31,7 @@ pub(crate) struct Offers {
 
 /// An instance type with interned names.
 #[derive(Clone, Debug)]
-pub(crate) struct Type {
+pub(crate) struct OfferedType {
     pub(crate) name: Name,
     pub(crate) requirements: Requirements,
     /// Indexed by [`Resource`].
@@ -56,11 +56,11 @@ pub(crate) struct Template {
     pub(crate) taints: Box<[Taint]>,
     /// The possible instance types, as an index into `Offers::types` and an index into `overheads`.
     pub(crate) types: Vec<(u32, u32)>,
-    pub(crate) carried: Vec<DaemonOverhead>,
+    pub(crate) overheads: Vec<DaemonOverhead>,
     /// The template is inferred from existing nodes, and the pool's autoscaler ignores pod preferences.
-    pub(crate) is_of_group: bool,
+    pub(crate) is_node_group: bool,
     /// Labels other than the hostname label whose value is the node's name.
-    pub(crate) named_by: Vec<Name>,
+    pub(crate) node_name_labels: Vec<Name>,
     /// The resources that remain under the pool's limits.
     pub(crate) limits: Vec<(Resource, i64)>,
     pub(crate) nodes_left: Option<i64>,
@@ -74,9 +74,9 @@ impl Template {
             requirements,
             taints,
             types,
-            carried,
-            is_of_group: false,
-            named_by: Vec::new(),
+            overheads: carried,
+            is_node_group: false,
+            node_name_labels: Vec::new(),
             limits,
             nodes_left: None,
         }
@@ -97,16 +97,16 @@ impl Offers {
     pub(crate) fn requirements(&self, names: &Names, expressions: &[Expression]) -> Requirements {
         let mut all = Requirements::default();
         for expression in expressions {
-            all.add(names, self.normalize(expression.key), &Requirement::of(expression));
+            all.add(names, self.normalize(expression.key), &Requirement::from_expression(expression));
         }
         all
     }
 
     /// Returns whether a node of this template and type can match all of the expressions.
-    pub(crate) fn can_match(&self, names: &Names, template: &Template, one: &Type, term: &[Expression]) -> bool {
+    pub(crate) fn can_match(&self, names: &Names, template: &Template, one: &OfferedType, term: &[Expression]) -> bool {
         let asked = self.requirements(names, term);
-        template.requirements.allow(names, &asked, |key| self.well_known.contains(&key))
-            && one.requirements.meet(names, &asked)
+        template.requirements.is_compatible(names, &asked, |key| self.well_known.contains(&key))
+            && one.requirements.intersects(names, &asked)
     }
 
     /// Returns the values that a label can have on new nodes, in the pools whose taints are tolerated.
@@ -117,13 +117,13 @@ impl Offers {
         };
         let mut values = Vec::new();
         for template in self.templates.iter().filter(is_open) {
-            let of_pool = template.requirements.of(key);
+            let of_pool = template.requirements.get_or_exists(key);
             if of_pool.is_listed() {
                 values.extend_from_slice(of_pool.values());
             }
             for (number, _) in &template.types {
                 if let Some(of_type) = self.types[*number as usize].requirements.get(key) {
-                    let both = of_type.and(names, &of_pool);
+                    let both = of_type.intersection(names, &of_pool);
                     values.extend_from_slice(if both.is_listed() { both.values() } else { &[] });
                 }
             }

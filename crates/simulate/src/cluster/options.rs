@@ -21,7 +21,7 @@ pub struct Options {
 impl Options {
     /// Returns the enabled dynamic resource allocation features.
     pub(crate) fn features(&self) -> Features {
-        let mut features = Features::of(self.kubernetes_version.unwrap_or(KubernetesVersion::NEWEST_KNOWN));
+        let mut features = Features::for_version(self.kubernetes_version.unwrap_or(KubernetesVersion::NEWEST_KNOWN));
         for (gate, is_on) in &self.feature_gates {
             features.set(gate, *is_on);
         }

@@ -7,7 +7,7 @@ use super::machine::Machine;
 use super::shape::{HostPort, Shape};
 use crate::devices::{Allocation, Usage};
 use crate::names::Name;
-use crate::reason::{Reason, Why};
+use crate::reason::{Reason, ReasonDetail};
 
 /// What DaemonSet and static pods use on a new node.
 #[derive(Clone, Debug)]
@@ -29,7 +29,7 @@ pub(crate) enum Outcome {
     /// The pod uses its CPU, memory and ports, but its devices cannot be predicted.
     Unpredictable(Uncertainty),
     /// The pod remains pending and uses nothing.
-    NoRoom(Why),
+    NoRoom(ReasonDetail),
 }
 
 /// The reason why a claim's allocation cannot be predicted.
@@ -37,11 +37,11 @@ pub(crate) enum Outcome {
 pub(crate) struct Uncertainty {
     /// The pod's name for the claim.
     pub(crate) claim: Name,
-    pub(crate) why: Why,
+    pub(crate) why: ReasonDetail,
 }
 
 impl Outcome {
-    pub(crate) fn takes_room(&self) -> bool {
+    pub(crate) fn uses_resources(&self) -> bool {
         !matches!(self, Self::NoRoom(_))
     }
 }

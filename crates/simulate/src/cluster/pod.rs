@@ -23,13 +23,13 @@ pub(crate) struct Pod {
     /// The pod must be rescheduled if its node is removed.
     pub(crate) is_movable: bool,
     /// The pod is movable, and nothing permanently blocks its eviction once its node is being removed.
-    pub(crate) moves_anyway: bool,
+    pub(crate) moves_on_drain: bool,
     /// The scheduler marked the pod unschedulable, so Karpenter would provision capacity for it.
-    pub(crate) is_waiting: bool,
+    pub(crate) is_provisionable: bool,
     /// The value of `karpenter.sh/do-not-disrupt`, while the annotation is in effect.
     pub(crate) do_not_disrupt: Option<Name>,
     /// When that annotation expires.
-    pub(crate) kept_until: Option<Timestamp>,
+    pub(crate) do_not_disrupt_until: Option<Timestamp>,
     /// The PodDisruptionBudgets that block eviction: one that allows no disruption, or several that overlap.
     pub(crate) blocked_by: Option<Box<[Name]>>,
     /// The value of Cluster Autoscaler's `safe-to-evict` annotation, if it blocks eviction.
@@ -42,7 +42,7 @@ pub(crate) struct Pod {
     pub(crate) created: Option<Timestamp>,
     /// The first scheduling gate.
     pub(crate) gate: Name,
-    pub(crate) asked: FitTarget,
+    pub(crate) fit_target: FitTarget,
     /// The only node that the pod can run on, for a DaemonSet pod that does not exist yet.
     pub(crate) only_on: Option<NodeId>,
     /// References to ResourceClaims.
@@ -50,17 +50,17 @@ pub(crate) struct Pod {
     /// An index into `Devices::pod_claims`. For a bound pod, these are the claims of its replacement pod.
     pub(crate) devices: Option<u32>,
     /// The indexes of the ResourceClaims that are reserved for the pod.
-    pub(crate) holds: Box<[u32]>,
+    pub(crate) reserved_claims: Box<[u32]>,
     /// The PersistentVolumeClaims, until they are resolved into `volumes`.
     pub(crate) claims: Box<[Name]>,
-    /// An index into `Volumes::pod_volumes`.
+    /// An index into `Volumes::by_pod`.
     pub(crate) volumes: Option<u32>,
 }
 
 impl Pod {
     /// Returns whether the pod would be lost with its node, because no controller recreates it.
     pub(crate) fn is_unmanaged_and_movable(&self) -> bool {
-        self.kind == Kind::Nobody && self.is_movable
+        self.kind == Kind::Unmanaged && self.is_movable
     }
 
     pub(crate) fn is_daemon(&self) -> bool {
@@ -82,7 +82,7 @@ pub(crate) enum Kind {
     /// A StatefulSet, which recreates a pod only after it is deleted.
     Stateful,
     /// No controller. The pod is lost with its node.
-    Nobody,
+    Unmanaged,
     /// Any other controller.
     Other,
 }

@@ -58,7 +58,7 @@ impl Pool {
             let conditions = &pool.status.conditions;
             pool.spec.replicas.is_none()
                 && pool.metadata.deletion_timestamp.is_none()
-                && (conditions.is_empty() || Condition::true_one(conditions, "Ready").is_some())
+                && (conditions.is_empty() || Condition::find_true(conditions, "Ready").is_some())
         })
     }
 

@@ -12,7 +12,7 @@ pub(crate) const AWS_MEMORY: &str = "karpenter.k8s.aws/instance-memory";
 const AUTO_MODE: &str = "eks.amazonaws.com/instance-";
 
 /// Labels that are the same for all sizes of a family and cannot be derived from its name.
-const OF_FAMILIES: [&str; 10] = [
+const FAMILY_LABELS: [&str; 10] = [
     "kubernetes.io/arch",
     "kubernetes.io/os",
     "karpenter.k8s.aws/instance-accelerator-manufacturer",
@@ -32,12 +32,12 @@ pub(crate) fn is_instance_type_label(key: &str) -> bool {
         || name.is_some_and(|(_, name)| name.starts_with("instance-") || name.starts_with("sku-"))
 }
 
-pub(crate) fn is_of_families(key: &str) -> bool {
-    OF_FAMILIES.contains(&key)
+pub(crate) fn is_family_label(key: &str) -> bool {
+    FAMILY_LABELS.contains(&key)
 }
 
 /// Derives a label's value from an instance type's name or capacity, if possible.
-pub(crate) fn by_name_and_size(key: &str, name: &str, capacity: &Resources) -> Option<String> {
+pub(crate) fn derive_value(key: &str, name: &str, capacity: &Resources) -> Option<String> {
     let cpu = || capacity.get("cpu").map(ToString::to_string);
     let mebibytes = capacity.get("memory").map(|memory| memory.units() >> 20);
     let (family, size) = name.split_once('.').unzip();

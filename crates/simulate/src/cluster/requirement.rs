@@ -49,7 +49,7 @@ impl Requirement {
         Self { values, ..Self::NOTHING }
     }
 
-    pub(crate) fn of(expression: &Expression) -> Self {
+    pub(crate) fn from_expression(expression: &Expression) -> Self {
         let number = expression.number.unwrap_or_default();
         let listed = || expression.values.to_vec();
         match expression.operator {
@@ -67,7 +67,7 @@ impl Requirement {
     }
 
     /// Returns the requirement in NodeClaim form: a list of operators and values that must all match.
-    pub(crate) fn written(&self, names: &Names) -> Vec<(&'static str, Vec<String>)> {
+    pub(crate) fn to_operators(&self, names: &Names) -> Vec<(&'static str, Vec<String>)> {
         let mut values: Vec<String> = self.values.iter().map(|value| names.text(*value).to_owned()).collect();
         values.sort_unstable();
         let operator = match self.kind() {
@@ -83,7 +83,7 @@ impl Requirement {
     }
 
     /// Returns an allowed value: the first listed one, or otherwise a number, like Karpenter's `Any`.
-    pub(crate) fn any(&self, names: &Names) -> Option<String> {
+    pub(crate) fn any_value(&self, names: &Names) -> Option<String> {
         let listed = || self.values.iter().map(|value| names.text(*value));
         if !self.is_complement {
             return listed().min().map(str::to_owned);
@@ -117,13 +117,13 @@ impl Requirement {
     }
 
     /// Returns whether the label can have this value.
-    pub(crate) fn has(&self, names: &Names, value: Name) -> bool {
+    pub(crate) fn allows(&self, names: &Names, value: Name) -> bool {
         (self.values.binary_search(&value).is_ok() != self.is_complement) && within(names, value, self.from, self.to)
     }
 
     /// Returns the requirement that allows only what both allow.
-    pub(crate) fn and(&self, names: &Names, other: &Self) -> Self {
-        let (from, to) = (self.from.max(other.from), least(self.to, other.to));
+    pub(crate) fn intersection(&self, names: &Names, other: &Self) -> Self {
+        let (from, to) = (self.from.max(other.from), min_bound(self.to, other.to));
         let min_values = self.min_values.max(other.min_values);
         if from.zip(to).is_some_and(|(from, to)| from > to) {
             return Self { min_values, ..Self::NOTHING };
@@ -146,8 +146,8 @@ impl Requirement {
     }
 
     /// Returns whether both requirements allow at least one common value.
-    pub(crate) fn meets(&self, names: &Names, other: &Self) -> bool {
-        let (from, to) = (self.from.max(other.from), least(self.to, other.to));
+    pub(crate) fn intersects(&self, names: &Names, other: &Self) -> bool {
+        let (from, to) = (self.from.max(other.from), min_bound(self.to, other.to));
         if from.zip(to).is_some_and(|(from, to)| from > to) {
             return false;
         }
@@ -167,7 +167,7 @@ impl Requirement {
     }
 }
 
-fn least(one: Option<i64>, other: Option<i64>) -> Option<i64> {
+fn min_bound(one: Option<i64>, other: Option<i64>) -> Option<i64> {
     match (one, other) {
         (Some(one), Some(other)) => Some(one.min(other)),
         (one, other) => one.or(other),
@@ -193,7 +193,7 @@ impl Requirements {
     }
 
     /// Returns a label's requirement, or [`Requirement::EXISTS`] if it has none.
-    pub(crate) fn of(&self, key: Name) -> Cow<'_, Requirement> {
+    pub(crate) fn get_or_exists(&self, key: Name) -> Cow<'_, Requirement> {
         self.get(key).map_or(Cow::Owned(Requirement::EXISTS), Cow::Borrowed)
     }
 
@@ -204,7 +204,7 @@ impl Requirements {
     /// Intersects a label's requirement with another.
     pub(crate) fn add(&mut self, names: &Names, key: Name, requirement: &Requirement) {
         match self.0.binary_search_by_key(&key, |(key, _)| *key) {
-            Ok(place) => self.0[place].1 = requirement.and(names, &self.0[place].1),
+            Ok(place) => self.0[place].1 = requirement.intersection(names, &self.0[place].1),
             Err(place) => self.0.insert(place, (key, requirement.clone())),
         }
     }
@@ -216,18 +216,18 @@ impl Requirements {
     /// Returns whether a node with these requirements can satisfy `others`.
     ///
     /// A label that `others` requires must be `well_known` or defined here, because nothing else would set it.
-    pub(crate) fn allow(&self, names: &Names, others: &Self, well_known: impl Fn(Name) -> bool) -> bool {
+    pub(crate) fn is_compatible(&self, names: &Names, others: &Self, well_known: impl Fn(Name) -> bool) -> bool {
         let is_known =
             |(key, other): (Name, &Requirement)| well_known(key) || self.get(key).is_some() || other.allows_missing();
-        others.iter().all(is_known) && self.meet(names, others)
+        others.iter().all(is_known) && self.intersects(names, others)
     }
 
     /// Returns whether both sets of requirements can be satisfied for every label that they share.
-    pub(crate) fn meet(&self, names: &Names, others: &Self) -> bool {
+    pub(crate) fn intersects(&self, names: &Names, others: &Self) -> bool {
         let (few, many) = if self.0.len() <= others.0.len() { (self, others) } else { (others, self) };
         few.iter().all(|(key, one)| {
             many.get(key)
-                .is_none_or(|other| one.meets(names, other) || (one.allows_missing() && other.allows_missing()))
+                .is_none_or(|other| one.intersects(names, other) || (one.allows_missing() && other.allows_missing()))
         })
     }
 }

@@ -35,7 +35,7 @@ impl Selection {
             for taint in its {
                 match taints.iter_mut().find(|(other, _)| other == taint) {
                     Some((_, set)) => set.insert(number),
-                    None => taints.push((*taint, NodeSet::of(count, |node| node == number))),
+                    None => taints.push((*taint, NodeSet::from_fn(count, |node| node == number))),
                 }
             }
         }
@@ -77,15 +77,15 @@ impl Selection {
     }
 
     /// Returns the nodes that match a term.
-    pub(crate) fn of_term(&self, names: &Names, term: &NodeTerm) -> NodeSet {
+    pub(crate) fn matching_term(&self, names: &Names, term: &NodeTerm) -> NodeSet {
         if term.is_empty() {
             return NodeSet::none(self.nodes);
         }
         let mut set = NodeSet::all(self.nodes);
-        term.expressions.iter().for_each(|expression| set.keep(&self.matching(names, expression)));
+        term.expressions.iter().for_each(|expression| set.intersect_with(&self.matching(names, expression)));
         for field in &term.fields {
             // The only selectable field is the node's name.
-            set.keep(&NodeSet::of(self.nodes, |node| field.matches(names, Some(self.names[node]))));
+            set.intersect_with(&NodeSet::from_fn(self.nodes, |node| field.matches(names, Some(self.names[node]))));
         }
         set
     }
@@ -93,17 +93,17 @@ impl Selection {
     /// Returns the nodes that match the node selector and at least one required node affinity term.
     pub(crate) fn by_affinity(&self, names: &Names, shape: &Shape) -> NodeSet {
         let mut set = NodeSet::all(self.nodes);
-        shape.node_selector.iter().for_each(|expression| set.keep(&self.matching(names, expression)));
+        shape.node_selector.iter().for_each(|expression| set.intersect_with(&self.matching(names, expression)));
         if let Some(terms) = &shape.required_terms {
             let mut any = NodeSet::none(self.nodes);
-            terms.iter().for_each(|term| any.add(&self.of_term(names, term)));
-            set.keep(&any);
+            terms.iter().for_each(|term| any.union_with(&self.matching_term(names, term)));
+            set.intersect_with(&any);
         }
         set
     }
 
     /// Returns whether any node has a `PreferNoSchedule` taint.
-    pub(crate) fn has_preferences(&self, names: &Names) -> bool {
+    pub(crate) fn has_prefer_no_schedule_taints(&self, names: &Names) -> bool {
         self.taints.iter().any(|(taint, _)| taint.is_preference(names))
     }
 

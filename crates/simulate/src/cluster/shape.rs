@@ -42,9 +42,9 @@ pub(crate) struct NodeTerm {
 }
 
 impl NodeTerm {
-    pub(crate) fn of(names: &mut Names, term: &objects::NodeTerm) -> Self {
+    pub(crate) fn from_object(names: &mut Names, term: &objects::NodeTerm) -> Self {
         let mut all = |expressions: &[objects::Expression]| {
-            expressions.iter().map(|expression| Expression::of(names, expression)).collect()
+            expressions.iter().map(|expression| Expression::from_object(names, expression)).collect()
         };
         Self { expressions: all(&term.match_expressions), fields: all(&term.match_fields) }
     }
@@ -54,7 +54,7 @@ impl NodeTerm {
     }
 
     /// Returns whether a new node could match, which is not the case if the term selects nodes by name.
-    pub(crate) fn allows_fresh_nodes(&self, names: &Names) -> bool {
+    pub(crate) fn allows_new_nodes(&self, names: &Names) -> bool {
         let of_name = self.expressions.iter().filter(|one| names.text(one.key) == HOSTNAME).chain(&self.fields);
         !self.is_empty() && of_name.into_iter().all(|one| one.operator != Operator::In)
     }
@@ -83,8 +83,8 @@ pub(crate) enum TolerationOperator {
 }
 
 impl Toleration {
-    fn of(names: &mut Names, toleration: &objects::Toleration) -> Self {
-        let (key, effect) = (names.intern_some(&toleration.key), names.intern_some(&toleration.effect));
+    fn from_object(names: &mut Names, toleration: &objects::Toleration) -> Self {
+        let (key, effect) = (names.intern_nonempty(&toleration.key), names.intern_nonempty(&toleration.effect));
         let operator = match &*toleration.operator {
             "" | "Equal" => TolerationOperator::Equal,
             "Exists" => TolerationOperator::Exists,
@@ -107,9 +107,9 @@ pub(crate) struct Spread {
     /// `None` selects no pods.
     pub(crate) selector: Option<LabelSelector>,
     /// `nodeAffinityPolicy` is `Honor`.
-    pub(crate) honours_affinity: bool,
+    pub(crate) honors_affinity: bool,
     /// `nodeTaintsPolicy` is `Honor`.
-    pub(crate) honours_taints: bool,
+    pub(crate) honors_taints: bool,
 }
 
 /// A term of a pod affinity or anti-affinity.
@@ -161,17 +161,19 @@ impl Shape {
         let required = affinity.node_affinity.required.as_ref();
         let mut preferred: Vec<_> = affinity.node_affinity.preferred.iter().collect();
         preferred.sort_by_key(|term| std::cmp::Reverse(term.weight));
-        let node_selector = spec.node_selector.iter().map(|(key, value)| Expression::is(names, key, value)).collect();
+        let node_selector =
+            spec.node_selector.iter().map(|(key, value)| Expression::equals(names, key, value)).collect();
         Self {
             node_selector,
-            required_terms: required
-                .map(|required| required.node_selector_terms.iter().map(|term| NodeTerm::of(names, term)).collect()),
-            preferred_terms: preferred.iter().map(|term| NodeTerm::of(names, &term.preference)).collect(),
-            tolerations: spec.tolerations.iter().map(|toleration| Toleration::of(names, toleration)).collect(),
+            required_terms: required.map(|required| {
+                required.node_selector_terms.iter().map(|term| NodeTerm::from_object(names, term)).collect()
+            }),
+            preferred_terms: preferred.iter().map(|term| NodeTerm::from_object(names, &term.preference)).collect(),
+            tolerations: spec.tolerations.iter().map(|toleration| Toleration::from_object(names, toleration)).collect(),
             spread: spec
                 .topology_spread_constraints
                 .iter()
-                .map(|constraint| Spread::of(names, constraint, pod_labels))
+                .map(|constraint| Spread::from_object(names, constraint, pod_labels))
                 .collect(),
             affinity: pod_terms(names, &affinity.pod_affinity.required, namespace, pod_labels),
             preferred_affinity: soft_terms(names, &affinity.pod_affinity.preferred, namespace, pod_labels),
@@ -188,7 +190,7 @@ impl Shape {
 type PodLabels = std::collections::BTreeMap<String, String>;
 
 fn pod_terms(names: &mut Names, terms: &[objects::PodTerm], namespace: Name, labels: &PodLabels) -> Box<[PodTerm]> {
-    terms.iter().map(|term| PodTerm::of(names, term, namespace, labels)).collect()
+    terms.iter().map(|term| PodTerm::from_object(names, term, namespace, labels)).collect()
 }
 
 fn soft_terms(
@@ -199,7 +201,7 @@ fn soft_terms(
 ) -> Box<[PodTerm]> {
     let mut soft_terms: Vec<_> = soft_terms.iter().collect();
     soft_terms.sort_by_key(|term| std::cmp::Reverse(term.weight));
-    soft_terms.iter().map(|term| PodTerm::of(names, &term.pod_affinity_term, namespace, labels)).collect()
+    soft_terms.iter().map(|term| PodTerm::from_object(names, &term.pod_affinity_term, namespace, labels)).collect()
 }
 
 fn ports(names: &mut Names, spec: &PodSpec) -> Box<[HostPort]> {
@@ -226,7 +228,7 @@ fn selector(
     same: &[String],
     other: &[String],
 ) -> Option<LabelSelector> {
-    let mut all = LabelSelector::of(names, selector?).0.into_vec();
+    let mut all = LabelSelector::from_object(names, selector?).0.into_vec();
     for (keys, operator) in [(same, "In"), (other, "NotIn")] {
         for (key, value) in keys.iter().filter_map(|key| labels.get_key_value(key)) {
             all.push(Expression::new(names, key, operator, std::slice::from_ref(value)));
@@ -236,21 +238,21 @@ fn selector(
 }
 
 impl Spread {
-    fn of(names: &mut Names, constraint: &objects::SpreadConstraint, labels: &PodLabels) -> Self {
+    fn from_object(names: &mut Names, constraint: &objects::SpreadConstraint, labels: &PodLabels) -> Self {
         Self {
             key: names.intern(&constraint.topology_key),
             max_skew: constraint.max_skew,
             min_domains: constraint.min_domains,
             is_required: constraint.when_unsatisfiable != "ScheduleAnyway",
             selector: selector(names, constraint.label_selector.as_ref(), labels, &constraint.match_label_keys, &[]),
-            honours_affinity: constraint.node_affinity_policy != "Ignore",
-            honours_taints: constraint.node_taints_policy == "Honor",
+            honors_affinity: constraint.node_affinity_policy != "Ignore",
+            honors_taints: constraint.node_taints_policy == "Honor",
         }
     }
 }
 
 impl PodTerm {
-    fn of(names: &mut Names, term: &objects::PodTerm, namespace: Name, labels: &PodLabels) -> Self {
+    fn from_object(names: &mut Names, term: &objects::PodTerm, namespace: Name, labels: &PodLabels) -> Self {
         let mut namespaces: Vec<Name> = term.namespaces.iter().map(|name| names.intern(name)).collect();
         if namespaces.is_empty() && term.namespace_selector.is_none() {
             namespaces.push(namespace);
@@ -261,7 +263,10 @@ impl PodTerm {
             key: names.intern(&term.topology_key),
             selector: PodSelector {
                 namespaces: namespaces.into(),
-                namespace_selector: term.namespace_selector.as_ref().map(|selector| LabelSelector::of(names, selector)),
+                namespace_selector: term
+                    .namespace_selector
+                    .as_ref()
+                    .map(|selector| LabelSelector::from_object(names, selector)),
                 labels: selector(names, term.label_selector.as_ref(), labels, of_labels.0, of_labels.1),
             },
         }

@@ -12,7 +12,7 @@ pub(crate) struct Taint {
 }
 
 impl Taint {
-    pub(crate) fn of(names: &mut Names, taint: &objects::Taint) -> Self {
+    pub(crate) fn from_object(names: &mut Names, taint: &objects::Taint) -> Self {
         Self::new(names, &taint.key, &taint.value, &taint.effect)
     }
 

@@ -20,7 +20,7 @@ use crate::node_set::NodeSet;
 pub(crate) struct Counts(Vec<(Name, i32)>);
 
 impl Counts {
-    pub(crate) fn of(&self, value: Name) -> i32 {
+    pub(crate) fn get(&self, value: Name) -> i32 {
         self.0.binary_search_by_key(&value, |(value, _)| *value).map_or(0, |place| self.0[place].1)
     }
 
@@ -55,18 +55,18 @@ pub(crate) enum GroupKind {
     /// The pod must not share a domain with a counted pod.
     AntiAffinity { is_preference: bool },
     /// Inverse anti-affinity. Counts the pods that have the term, and excludes the pods that it selects.
-    Repelling,
+    InverseAntiAffinity,
 }
 
 impl GroupKind {
     /// Returns whether the counted pods exclude other pods from their domain.
     pub(crate) fn is_anti_affinity(self) -> bool {
-        matches!(self, Self::AntiAffinity { .. } | Self::Repelling)
+        matches!(self, Self::AntiAffinity { .. } | Self::InverseAntiAffinity)
     }
 
     /// Returns whether terminating pods are counted. They still enforce required anti-affinity, but no other rule.
-    pub(crate) fn counts_leaving(self) -> bool {
-        matches!(self, Self::AntiAffinity { is_preference: false } | Self::Repelling)
+    pub(crate) fn counts_terminating(self) -> bool {
+        matches!(self, Self::AntiAffinity { is_preference: false } | Self::InverseAntiAffinity)
     }
 }
 
@@ -87,11 +87,11 @@ pub(crate) struct Domains {
     /// The key is the hostname label, so each node is its own domain.
     pub(crate) is_host: bool,
     /// The value on each node, including ineligible nodes.
-    pub(crate) of_node: IdBox<NodeId, Name>,
+    pub(crate) node_values: IdBox<NodeId, Name>,
     /// The eligible nodes.
     pub(crate) counted: NodeSet,
     /// The nodes that have the label.
-    pub(crate) labelled: NodeSet,
+    pub(crate) labeled: NodeSet,
     /// The domains, sorted by value. A value that only a new node could have has no nodes.
     pub(crate) values: Vec<Domain>,
     /// The nodes of each domain as a set. Empty if there are more than [`MAX_DOMAIN_SETS`] domains.
@@ -109,7 +109,7 @@ pub(crate) struct Domain {
 }
 
 /// The maximum number of domains to store as sets. A set has a fixed size, so sets only pay off for a few large domains.
-const FEW_VALUES: usize = 32;
+const MAX_DOMAIN_SETS: usize = 32;
 
 impl Domains {
     /// Removes the nodes that have this value from a set.
@@ -157,7 +157,7 @@ pub(crate) struct Topology {
 }
 
 /// The inputs for building a [`Topology`].
-pub(crate) struct Maker<'a> {
+pub(crate) struct TopologyBuilder<'a> {
     pub(crate) names: &'a Names,
     pub(crate) nodes: &'a IdVec<NodeId, Node>,
     pub(crate) namespaces: &'a HashMap<Name, Labels>,
@@ -183,7 +183,7 @@ struct Lookups {
     tolerations: Vec<Option<Box<[Toleration]>>>,
 }
 
-fn once<K: Hash + Eq + Clone, V>(
+fn intern_with<K: Hash + Eq + Clone, V>(
     known: &mut HashMap<K, u32>,
     all: &mut Vec<V>,
     key: K,
@@ -195,8 +195,8 @@ fn once<K: Hash + Eq + Clone, V>(
     })
 }
 
-impl Maker<'_> {
-    pub(crate) fn make(
+impl TopologyBuilder<'_> {
+    pub(crate) fn build(
         &self,
         shapes: &[std::sync::Arc<Shape>],
         pods: &IdVec<PodId, Pod>,
@@ -221,8 +221,8 @@ impl Maker<'_> {
             for group in rules.counted_in.iter().chain(&rules.repels) {
                 let of = &groups[*group as usize];
                 let domains = &domains[of.domains as usize];
-                let counts_still = !pod.is_terminating || of.kind.counts_leaving();
-                let value = domains.of_node[node];
+                let counts_still = !pod.is_terminating || of.kind.counts_terminating();
+                let value = domains.node_values[node];
                 if counts_still && value.is_some() && domains.counted.contains(node) {
                     counts[*group as usize].add(value, 1);
                 }
@@ -236,10 +236,10 @@ impl Maker<'_> {
         let Lookups { groups: groups_known, domains: domains_known, counted, tolerations, .. } = known;
         let mut group = |kind, key, selectors: Box<[PodSelector]>, filter: u32| {
             let Topology { groups, domains, .. } = &mut *topology;
-            let domains = once(domains_known, domains, (key, filter), |(key, filter)| {
+            let domains = intern_with(domains_known, domains, (key, filter), |(key, filter)| {
                 self.domains(*key, &counted[*filter as usize], tolerations[*filter as usize].as_deref())
             });
-            once(groups_known, groups, (kind, domains, selectors), |(kind, domains, selectors)| Group {
+            intern_with(groups_known, groups, (kind, domains, selectors), |(kind, domains, selectors)| Group {
                 kind: *kind,
                 domains: *domains,
                 selectors: selectors.clone(),
@@ -256,7 +256,7 @@ impl Maker<'_> {
                 GroupKind::AntiAffinity { is_preference: true },
                 &shape.preferred_anti_affinity,
             ),
-            repels: terms(GroupKind::Repelling, &shape.anti_affinity),
+            repels: terms(GroupKind::InverseAntiAffinity, &shape.anti_affinity),
             ..Rules::default()
         };
         if let [_, _, ..] = &*shape.affinity {
@@ -280,23 +280,23 @@ impl Maker<'_> {
 
     /// Returns the index of the filter that selects a constraint's eligible nodes.
     fn filter(&self, known: &mut Lookups, shape: &Shape, constraint: &Spread) -> u32 {
-        let (selector, terms) = if constraint.honours_affinity {
+        let (selector, terms) = if constraint.honors_affinity {
             (shape.node_selector.clone(), shape.required_terms.clone())
         } else {
             (Box::default(), None)
         };
-        let tolerations = constraint.honours_taints.then(|| shape.tolerations.clone());
-        let number = once(
+        let tolerations = constraint.honors_taints.then(|| shape.tolerations.clone());
+        let number = intern_with(
             &mut known.filters,
             &mut known.counted,
             (selector, terms, tolerations.clone()),
             |(_, _, tolerations)| {
                 let mut set = NodeSet::all(self.nodes.len());
-                if constraint.honours_affinity {
-                    set.keep(&self.selection.by_affinity(self.names, shape));
+                if constraint.honors_affinity {
+                    set.intersect_with(&self.selection.by_affinity(self.names, shape));
                 }
                 if let Some(tolerations) = tolerations {
-                    set.keep(&self.selection.by_taints(self.names, tolerations, false));
+                    set.intersect_with(&self.selection.by_taints(self.names, tolerations, false));
                 }
                 set
             },
@@ -335,9 +335,9 @@ impl Maker<'_> {
             domain.nodes.iter().for_each(|node| set.insert(*node));
             set
         };
-        let labelled = NodeSet::of(self.nodes.len(), |node| of_node[node].is_some());
-        let sets = if values.len() <= FEW_VALUES { values.iter().map(set).collect() } else { Vec::new() };
-        Domains { key, is_host, of_node, counted: counted.clone(), labelled, values, sets }
+        let labelled = NodeSet::from_fn(self.nodes.len(), |node| of_node[node].is_some());
+        let sets = if values.len() <= MAX_DOMAIN_SETS { values.iter().map(set).collect() } else { Vec::new() };
+        Domains { key, is_host, node_values: of_node, counted: counted.clone(), labeled: labelled, values, sets }
     }
 
     /// Finds for each shape the groups that select it.
@@ -360,7 +360,7 @@ impl Maker<'_> {
                 let group = &topology.groups[*number as usize];
                 if group.selectors.iter().all(|selector| self.selects(group.kind, selector, shape)) {
                     match group.kind {
-                        GroupKind::Repelling => rules.repelled_by.push(*number),
+                        GroupKind::InverseAntiAffinity => rules.repelled_by.push(*number),
                         _ => rules.counted_in.push(*number),
                     }
                 }

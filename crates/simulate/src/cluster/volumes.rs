@@ -23,7 +23,7 @@ pub(crate) struct PodVolumes {
 /// The volumes of a cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Volumes {
-    pub(crate) of_pods: Vec<PodVolumes>,
+    pub(crate) by_pod: Vec<PodVolumes>,
     /// The attachment limit for each node and driver.
     pub(crate) limits: HashMap<(NodeId, Name), i32>,
     /// The attached volumes for each node and driver.

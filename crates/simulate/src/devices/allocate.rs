@@ -3,12 +3,12 @@
 use super::claim::{Alternative, MAX_RESULTS};
 use super::search::Search;
 use super::selectors::Verdict;
-use super::usage::{lack, wide};
-use super::{Allocation, Catalog, DeviceId, Inventory, Spec, Usage};
+use super::usage::{capacity_obstacle, to_milli_i128};
+use super::{Allocation, Catalog, ClaimSpecId, DeviceId, Inventory, Usage};
 
 /// The reason why devices cannot be allocated for a pod on a node. [`Inventory::explain`] formats it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Refusal {
+pub struct AllocationError {
     pub(super) claim: u32,
     /// The request's index in the claim.
     pub(super) request: u32,
@@ -21,7 +21,7 @@ pub(super) enum Cause {
     TooFew,
     /// The request cannot be satisfied together with the pod's other requests and the constraints.
     NoCombination,
-    Fault,
+    InvalidClaim,
     SelectorFails {
         filter: u32,
         device: DeviceId,
@@ -36,7 +36,7 @@ pub(super) enum Cause {
     TooManyDevices,
 }
 
-impl Refusal {
+impl AllocationError {
     /// Returns the index of the failed claim in the list passed to [`Inventory::allocate`].
     pub fn claim(self) -> usize {
         self.claim as usize
@@ -44,7 +44,7 @@ impl Refusal {
 
     /// Returns whether the claim is invalid or a selector fails. kube-scheduler then schedules the pod on no node.
     pub fn is_for_all_nodes(self) -> bool {
-        matches!(self.cause, Cause::Fault | Cause::SelectorFails { .. })
+        matches!(self.cause, Cause::InvalidClaim | Cause::SelectorFails { .. })
     }
 
     /// Returns whether kube-scheduler aborts with an error when it reaches this node. This includes
@@ -55,7 +55,7 @@ impl Refusal {
     }
 
     /// Returns whether the search reached a limit, so a valid allocation may still exist.
-    pub fn is_given_up(self) -> bool {
+    pub fn is_limit_reached(self) -> bool {
         matches!(self.cause, Cause::TooManySteps | Cause::TooManyDevices)
     }
 
@@ -71,7 +71,7 @@ pub(super) struct AllocationQuery<'a> {
     pub(super) catalog: &'a Catalog,
     pub(super) usage: &'a Usage,
     pub(super) node: u32,
-    pub(super) claims: &'a [Spec],
+    pub(super) claims: &'a [ClaimSpecId],
 }
 
 impl Inventory {
@@ -81,11 +81,11 @@ impl Inventory {
         catalog: &Catalog,
         usage: &Usage,
         node: u32,
-        claims: &[Spec],
-    ) -> Result<Vec<Allocation>, Refusal> {
+        claims: &[ClaimSpecId],
+    ) -> Result<Vec<Allocation>, AllocationError> {
         let question = AllocationQuery { inventory: self, catalog, usage, node, claims };
         question.check()?;
-        question.count()?;
+        question.check_device_counts()?;
         Search::new(question, None).run()
     }
 }
@@ -93,15 +93,15 @@ impl Inventory {
 impl AllocationQuery<'_> {
     /// Runs the checks that kube-scheduler runs before it tries any device.
     #[inline]
-    fn check(&self) -> Result<(), Refusal> {
+    fn check(&self) -> Result<(), AllocationError> {
         if let Some(claim) = self.claims.iter().position(|spec| self.catalog.fault(*spec).is_some()) {
-            return Err(Refusal::new(claim, 0, Cause::Fault));
+            return Err(AllocationError::new(claim, 0, Cause::InvalidClaim));
         }
         let claims = self.claims.iter().map(|spec| self.catalog.get(*spec)).enumerate();
         for (place, claim) in claims.filter(|(_, claim)| claim.asks_for_all) {
             let mut results = 0;
             for (request, asked) in claim.requests.iter().enumerate() {
-                let refusal = |cause| Refusal::new(place, request, cause);
+                let refusal = |cause| AllocationError::new(place, request, cause);
                 let mut least = usize::MAX;
                 for alternative in &asked.alternatives {
                     least =
@@ -120,21 +120,21 @@ impl AllocationQuery<'_> {
         if self.inventory.nodes[self.node as usize].unusable.is_some() {
             return Err(Cause::AllOfUnusablePool);
         }
-        self.inventory.seen_from(self.node).try_fold(0, |count, device| match self.verdict(asked, device) {
+        self.inventory.visible_devices(self.node).try_fold(0, |count, device| match self.verdict(asked, device) {
             Verdict::Fails => Err(Cause::SelectorFails { filter: asked.filter, device }),
             verdict => Ok(count + usize::from(verdict == Verdict::Matches && self.is_large_enough(asked, device))),
         })
     }
 
     /// Returns the devices that `All` selects: those that match and have enough total capacity, whether free or not.
-    pub(super) fn all(&self, asked: &Alternative) -> impl Iterator<Item = DeviceId> {
-        let seen = self.inventory.seen_from(self.node);
+    pub(super) fn all_matching(&self, asked: &Alternative) -> impl Iterator<Item = DeviceId> {
+        let seen = self.inventory.visible_devices(self.node);
         seen.filter(move |id| self.verdict(asked, *id) == Verdict::Matches && self.is_large_enough(asked, *id))
     }
 
     fn is_large_enough(&self, asked: &Alternative, id: DeviceId) -> bool {
         let device = self.inventory.get(id);
-        lack(self.catalog, asked, device, |place| wide(device.capacity[place].1.value)).is_none()
+        capacity_obstacle(self.catalog, asked, device, |place| to_milli_i128(device.capacity[place].1.value)).is_none()
     }
 
     #[inline]
@@ -160,7 +160,7 @@ impl AllocationQuery<'_> {
             };
             for device in std::iter::successors(next(run.start), |device| next(device + 1)).map(DeviceId) {
                 match self.verdict(asked, device) {
-                    Verdict::Differs => {}
+                    Verdict::NoMatch => {}
                     Verdict::Matches if !self.is_available(asked, device) => {}
                     verdict => show(device, verdict),
                 }
@@ -170,7 +170,7 @@ impl AllocationQuery<'_> {
 
     /// Rejects the first request that has too few devices in isolation, unless the search could hit an error first.
     #[inline]
-    fn count(&self) -> Result<(), Refusal> {
+    fn check_device_counts(&self) -> Result<(), AllocationError> {
         for (claim, spec) in self.claims.iter().enumerate() {
             for (request, asked) in self.catalog.get(*spec).requests.iter().enumerate() {
                 let mut has_enough = false;
@@ -180,15 +180,17 @@ impl AllocationQuery<'_> {
                         available += 1;
                         may_fail |= verdict == Verdict::Fails;
                     });
-                    if may_fail || (alternative.is_for_all_under_constraint() && self.all(alternative).next().is_some())
+                    if may_fail
+                        || (alternative.is_for_all_under_constraint()
+                            && self.all_matching(alternative).next().is_some())
                     {
                         return Ok(());
                     }
                     has_enough |= available > 0
-                        && available >= alternative.count.unwrap_or_else(|| self.all(alternative).count());
+                        && available >= alternative.count.unwrap_or_else(|| self.all_matching(alternative).count());
                 }
                 if !has_enough {
-                    return Err(Refusal::new(claim, request, Cause::TooFew));
+                    return Err(AllocationError::new(claim, request, Cause::TooFew));
                 }
             }
         }

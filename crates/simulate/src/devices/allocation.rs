@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::places::Place;
+use super::node_access::NodeAccess;
 use super::{DeviceId, Inventory};
 use crate::objects::{AllocationResult, Expression, NodeSelector, NodeTerm};
 use crate::quantity::Quantity;
@@ -10,13 +10,13 @@ use crate::quantity::Quantity;
 /// The devices allocated to one claim from one inventory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Allocation {
-    pub(super) holds: Vec<Hold>,
+    pub(super) entries: Vec<AllocationEntry>,
     /// The node that the allocation was computed for. `None` if it was read from an existing claim.
     pub(super) node: Option<u32>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Hold {
+pub(super) struct AllocationEntry {
     pub(super) request: Arc<str>,
     pub(super) device: DeviceId,
     pub(super) admin_access: bool,
@@ -45,7 +45,7 @@ pub enum Reach {
 impl Allocation {
     /// Returns the allocated devices in request order.
     pub fn results(&self) -> impl Iterator<Item = Allocated<'_>> {
-        let holds = self.holds.iter();
+        let holds = self.entries.iter();
         holds.map(|hold| Allocated { request: &hold.request, device: hold.device, admin_access: hold.admin_access })
     }
 }
@@ -58,27 +58,32 @@ impl Inventory {
             let amounts = self.get(device).capacity.iter().map(|(name, _)| result.consumed_capacity.get(name));
             let is_share = result.share_id.is_some() && self.has_shares;
             let share = is_share.then(|| amounts.map(|amount| amount.copied().unwrap_or_default()).collect());
-            Some(Hold { request: result.request.as_str().into(), device, admin_access: result.admin_access, share })
+            Some(AllocationEntry {
+                request: result.request.as_str().into(),
+                device,
+                admin_access: result.admin_access,
+                share,
+            })
         });
-        Allocation { holds: holds.collect(), node: None }
+        Allocation { entries: holds.collect(), node: None }
     }
 
     /// Returns the `nodeSelector` of an allocation from [`Self::allocate`].
     pub fn reach(&self, allocation: &Allocation) -> Reach {
         let mut all = NodeTerm::default();
-        for device in allocation.holds.iter().map(|hold| self.get(hold.device)) {
+        for device in allocation.entries.iter().map(|hold| self.get(hold.device)) {
             let terms = match device.place {
-                Place::Selected(number) => &*self.selections[number as usize].selector.node_selector_terms,
+                NodeAccess::Selected(number) => &*self.selections[number as usize].selector.node_selector_terms,
                 _ => &[],
             };
             // The API allows one term per slice. With several, the matching term is unknown, so bind to the node.
-            let is_bound = device.binds_to_node || matches!(device.place, Place::Local(_)) || terms.len() > 1;
+            let is_bound = device.binds_to_node || matches!(device.place, NodeAccess::Local(_)) || terms.len() > 1;
             if let Some(node) = allocation.node.filter(|_| is_bound) {
                 return Reach::Node(node);
             }
             if let [term] = terms {
-                add_new(&mut all.match_expressions, &term.match_expressions);
-                add_new(&mut all.match_fields, &term.match_fields);
+                extend_unique(&mut all.match_expressions, &term.match_expressions);
+                extend_unique(&mut all.match_fields, &term.match_fields);
             }
         }
         if all == NodeTerm::default() {
@@ -88,7 +93,7 @@ impl Inventory {
     }
 }
 
-fn add_new(all: &mut Vec<Expression>, more: &[Expression]) {
+fn extend_unique(all: &mut Vec<Expression>, more: &[Expression]) {
     for expression in more {
         if !all.contains(expression) {
             all.push(expression.clone());

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::Ordering;
 
 use super::Features;
-use super::claim::{Claim, Fault};
+use super::claim::{Claim, ClaimError};
 use super::selectors::Selectors;
 use crate::objects::{DeviceClass, DeviceSelector, DeviceTaintRule, DeviceTaintRuleSpec, ResourceClaimSpec};
 
@@ -14,7 +14,7 @@ const IMPLICIT_RESOURCE: &str = "deviceclass.resource.kubernetes.io/";
 
 /// The ID of a ResourceClaim spec in a [`Catalog`]. Equal specs have the same ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Spec(u32);
+pub struct ClaimSpecId(u32);
 
 /// The data shared by all inventories of a cluster.
 #[derive(Debug, Default)]
@@ -26,7 +26,7 @@ pub struct Catalog {
     /// DeviceClass names by `extendedResourceName`.
     extended_resources: BTreeMap<String, String>,
     claims: Vec<Claim>,
-    specs: HashMap<ResourceClaimSpec, Spec>,
+    specs: HashMap<ResourceClaimSpec, ClaimSpecId>,
 }
 
 impl Catalog {
@@ -52,18 +52,18 @@ impl Catalog {
     }
 
     /// Interns a claim spec and returns its ID. [`Self::fault`] reports whether the spec is invalid.
-    pub fn claim(&mut self, spec: &ResourceClaimSpec) -> Spec {
+    pub fn intern_claim(&mut self, spec: &ResourceClaimSpec) -> ClaimSpecId {
         if let Some(known) = self.specs.get(spec) {
             return *known;
         }
-        let number = Spec(self.claims.len() as u32);
+        let number = ClaimSpecId(self.claims.len() as u32);
         self.claims.push(Claim::new(spec, self.features, &self.classes, &mut self.selectors));
         self.specs.insert(spec.clone(), number);
         number
     }
 
     /// Returns the reason why the claim cannot be allocated on any node, if there is one.
-    pub fn fault(&self, spec: Spec) -> Option<&Fault> {
+    pub fn fault(&self, spec: ClaimSpecId) -> Option<&ClaimError> {
         self.get(spec).fault.as_ref()
     }
 
@@ -77,13 +77,13 @@ impl Catalog {
     }
 
     /// Returns the distinct selector expressions of a claim's requests and their DeviceClasses.
-    pub fn expressions(&self, spec: Spec) -> impl Iterator<Item = &str> {
+    pub fn expressions(&self, spec: ClaimSpecId) -> impl Iterator<Item = &str> {
         let all = self.get(spec).alternatives().flat_map(|alternative| self.selectors.expressions(alternative.filter));
         all.collect::<BTreeSet<_>>().into_iter()
     }
 
     /// Returns the selector expressions of one request and its DeviceClass. Name a subrequest as `main/medium`.
-    pub fn expressions_of(&self, spec: Spec, request: &str) -> impl Iterator<Item = &str> {
+    pub fn expressions_of(&self, spec: ClaimSpecId, request: &str) -> impl Iterator<Item = &str> {
         let named = self.get(spec).alternatives().find(|alternative| *alternative.name == *request);
         named.into_iter().flat_map(|alternative| self.selectors.expressions(alternative.filter))
     }
@@ -93,7 +93,7 @@ impl Catalog {
         self.selectors.evaluations.load(Ordering::Relaxed)
     }
 
-    pub(super) fn get(&self, spec: Spec) -> &Claim {
+    pub(super) fn get(&self, spec: ClaimSpecId) -> &Claim {
         &self.claims[spec.0 as usize]
     }
 }

@@ -38,7 +38,7 @@ pub(super) struct Program(Node);
 
 /// An attribute or capacity that an evaluation read.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Read {
+pub(super) struct FieldRead {
     pub(super) table: Table,
     pub(super) domain: Arc<str>,
     pub(super) id: Arc<str>,
@@ -47,9 +47,9 @@ pub(super) struct Read {
 /// The attributes and capacities that an evaluation's result depends on.
 #[derive(Debug, Default)]
 pub(super) struct Reads {
-    pub(super) fields: Vec<Read>,
+    pub(super) fields: Vec<FieldRead>,
     /// Whether the expression enumerated the fields, so that its result depends on all of them.
-    pub(super) is_everything: bool,
+    pub(super) depends_on_all: bool,
 }
 
 /// An evaluation error.
@@ -57,7 +57,7 @@ pub(super) struct Reads {
 pub(super) enum Failure {
     NoSuchKey(Value),
     /// A function or operator received arguments of the wrong types.
-    Types(&'static str),
+    TypeMismatch(&'static str),
     TooCostly,
     Other(&'static str),
 }
@@ -69,7 +69,7 @@ impl fmt::Display for Failure {
                 write!(f, "no such key: {key:.64}; if only some devices have this key, check it with has() first")
             }
             Self::NoSuchKey(_) => f.write_str("no such key"),
-            Self::Types(function) => write!(f, "invalid argument types for {function}"),
+            Self::TypeMismatch(function) => write!(f, "invalid argument types for {function}"),
             Self::TooCostly => write!(f, "evaluation exceeds the limit of {MAX_COST} steps"),
             Self::Other(what) => f.write_str(what),
         }
@@ -89,26 +89,26 @@ impl Program {
                     return tree::too_deep();
                 }
                 let first = errors.errors.iter().min_by_key(|error| error.pos);
-                first.map_or_else(unreadable, |error| {
+                first.map_or_else(parse_failed, |error| {
                     // Drop the long list of expected tokens.
                     let (problem, _) = error.msg.split_once(" expecting {").unwrap_or((&error.msg, ""));
                     let problem = problem.trim_start_matches("Syntax error: ");
                     format!("line {}, column {}: {problem:.120}", error.pos.0, error.pos.1)
                 })
             })?;
-            Node::of(&root).map(Self)
+            Node::from_ast(&root).map(Self)
         };
         std::thread::scope(|scope| {
             let thread = std::thread::Builder::new().stack_size(PARSER_STACK + PARSER_STACK_PER_BYTE * text.len());
             let parsed = thread.spawn_scoped(scope, parse).ok().and_then(|thread| thread.join().ok());
-            parsed.unwrap_or_else(|| Err(unreadable()))
+            parsed.unwrap_or_else(|| Err(parse_failed()))
         })
     }
 
     /// Returns whether the selector matches a device, and which fields the result depends on.
     pub(super) fn evaluate(&self, device: &Kind) -> (Result<bool, Failure>, Reads) {
         let mut evaluation = Evaluation::new(device);
-        let answer = match evaluation.of(&self.0) {
+        let answer = match evaluation.eval(&self.0) {
             _ if evaluation.budget.is_spent() => Err(Failure::TooCostly),
             Ok(Value::Bool(holds)) => Ok(holds),
             Ok(_) => Err(Failure::Other("expression does not evaluate to a bool")),
@@ -118,6 +118,6 @@ impl Program {
     }
 }
 
-fn unreadable() -> String {
+fn parse_failed() -> String {
     "failed to parse the expression".to_owned()
 }

@@ -20,13 +20,13 @@ const MAX_CONSTRAINTS: usize = 32;
 
 /// The reason why a claim cannot be allocated on any node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fault {
+pub enum ClaimError {
     /// A request references a DeviceClass that does not exist.
     ClassNotFound { class: String },
     /// A selector does not compile.
     InvalidSelector {
         /// The selector's owner, such as `request gpu` or `DeviceClass gpu.example.com`.
-        of: String,
+        owner: String,
         problem: String,
     },
     /// A request requires a feature gate that is disabled.
@@ -35,11 +35,13 @@ pub enum Fault {
     Other(String),
 }
 
-impl fmt::Display for Fault {
+impl fmt::Display for ClaimError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::ClassNotFound { class } => write!(f, "DeviceClass {class} not found"),
-            Self::InvalidSelector { of: source, problem } => write!(f, "cannot compile a selector in {source}: {problem}"),
+            Self::InvalidSelector { owner: source, problem } => {
+                write!(f, "cannot compile a selector in {source}: {problem}")
+            }
             Self::FeatureOff { request, gate } => {
                 write!(f, "request {request} requires feature gate {gate}, which is disabled")
             }
@@ -53,7 +55,7 @@ pub(super) struct Claim {
     pub(super) requests: Vec<Request>,
     pub(super) constraints: Vec<Constraint>,
     /// The first error found.
-    pub(super) fault: Option<Fault>,
+    pub(super) fault: Option<ClaimError>,
     /// Whether any request has `allocationMode: All`.
     pub(super) asks_for_all: bool,
 }
@@ -116,15 +118,18 @@ impl Claim {
     ) -> Self {
         let written = &spec.devices.constraints;
         let constraints = &written[..written.len().min(MAX_CONSTRAINTS)];
-        let mut reader = Reader { features, classes, selectors, constraints, fault: None };
+        let mut reader = ClaimCompiler { features, classes, selectors, constraints, fault: None };
         let requests: Vec<_> = spec.devices.requests.iter().map(|request| reader.request(request)).collect();
         let least = |request: &Request| request.alternatives.iter().map(|one| one.count.unwrap_or(0)).min();
         let least = requests.iter().filter_map(least).fold(0, usize::saturating_add);
         if least > MAX_RESULTS {
-            reader.other(format!("requests {least} devices, but the limit is {MAX_RESULTS} per claim"));
+            reader.record_error(format!("requests {least} devices, but the limit is {MAX_RESULTS} per claim"));
         }
         if written.len() > MAX_CONSTRAINTS {
-            reader.other(format!("has {} constraints, but the limit is {MAX_CONSTRAINTS} per claim", written.len()));
+            reader.record_error(format!(
+                "has {} constraints, but the limit is {MAX_CONSTRAINTS} per claim",
+                written.len()
+            ));
         }
         let constraints = constraints.iter().map(|constraint| reader.constraint(constraint)).collect();
         let asks_for_all = requests.iter().flat_map(|request| &request.alternatives).any(|one| one.count.is_none());
@@ -137,22 +142,22 @@ impl Claim {
 }
 
 /// A compiler for claim specs. It continues after an error, so that the other requests can still be matched to devices.
-struct Reader<'a> {
+struct ClaimCompiler<'a> {
     features: Features,
     classes: &'a BTreeMap<String, Vec<DeviceSelector>>,
     selectors: &'a mut Selectors,
     constraints: &'a [DeviceConstraint],
-    fault: Option<Fault>,
+    fault: Option<ClaimError>,
 }
 
-impl Reader<'_> {
-    fn other(&mut self, what: String) {
-        self.fault.get_or_insert(Fault::Other(what));
+impl ClaimCompiler<'_> {
+    fn record_error(&mut self, what: String) {
+        self.fault.get_or_insert(ClaimError::Other(what));
     }
 
-    fn needs(&mut self, request: &str, gate: &'static str, is_on: bool) {
+    fn require_gate(&mut self, request: &str, gate: &'static str, is_on: bool) {
         if !is_on {
-            self.fault.get_or_insert(Fault::FeatureOff { request: request.to_owned(), gate });
+            self.fault.get_or_insert(ClaimError::FeatureOff { request: request.to_owned(), gate });
         }
     }
 
@@ -161,11 +166,11 @@ impl Reader<'_> {
         let alternatives = match (&request.exactly, &*request.first_available) {
             (Some(exactly), []) => self.alternative(name, name, exactly).into_iter().collect(),
             (None, []) => {
-                self.other(format!("request {name} must set either exactly or firstAvailable"));
+                self.record_error(format!("request {name} must set either exactly or firstAvailable"));
                 Vec::new()
             }
             (_, several) => {
-                self.needs(name, "DRAPrioritizedList", self.features.prioritized_list);
+                self.require_gate(name, "DRAPrioritizedList", self.features.prioritized_list);
                 let each =
                     |one: &DeviceSubRequest| self.alternative(name, &format!("{name}/{}", one.name), &exactly(one));
                 several.iter().filter_map(each).collect()
@@ -178,25 +183,27 @@ impl Reader<'_> {
     fn alternative(&mut self, main: &str, name: &str, request: &ExactDeviceRequest) -> Option<Alternative> {
         // Without the feature gate, even `adminAccess: false` is rejected.
         if request.admin_access.is_some() {
-            self.needs(name, "DRAAdminAccess", self.features.admin_access);
+            self.require_gate(name, "DRAAdminAccess", self.features.admin_access);
         }
         if request.capacity.is_some() {
-            self.needs(name, "DRAConsumableCapacity", self.features.consumable_capacity);
+            self.require_gate(name, "DRAConsumableCapacity", self.features.consumable_capacity);
         }
         if !request.derived_attributes.is_empty() {
-            self.other(format!("request {name} uses derivedAttributes, which Belay does not simulate"));
+            self.record_error(format!("request {name} uses derivedAttributes, which Belay does not simulate"));
         }
         let count = match (&*request.allocation_mode, usize::try_from(request.count)) {
             ("All", _) => None,
             ("" | "ExactCount", Ok(count)) => Some(count.max(1)),
             _ => {
-                self.other(format!("request {name} must use allocationMode All, or ExactCount with a positive count"));
+                self.record_error(format!(
+                    "request {name} must use allocationMode All, or ExactCount with a positive count"
+                ));
                 Some(1)
             }
         };
         let class = &request.device_class_name;
         let Some(of_class) = self.classes.get(class) else {
-            self.fault.get_or_insert(Fault::ClassNotFound { class: class.clone() });
+            self.fault.get_or_insert(ClaimError::ClassNotFound { class: class.clone() });
             return None;
         };
         let mut selectors = self.compile(of_class, "DeviceClass", class)?;
@@ -225,7 +232,7 @@ impl Reader<'_> {
                 Some((_, Some(problem))) => problem.to_owned(),
                 None => "the cel field is missing".to_owned(),
             };
-            self.fault.get_or_insert(Fault::InvalidSelector { of: format!("{whose} {name}"), problem });
+            self.fault.get_or_insert(ClaimError::InvalidSelector { owner: format!("{whose} {name}"), problem });
             None
         });
         each.collect()
@@ -234,7 +241,9 @@ impl Reader<'_> {
     fn constraint(&mut self, constraint: &DeviceConstraint) -> Constraint {
         let name = constraint.match_attribute.as_ref().or(constraint.distinct_attribute.as_ref());
         let (domain, id) = name.and_then(|name| name.split_once('/')).unwrap_or_else(|| {
-            self.other("a constraint must specify an attribute with a domain, such as gpu.example.com/model".to_owned());
+            self.record_error(
+                "a constraint must specify an attribute with a domain, such as gpu.example.com/model".to_owned(),
+            );
             ("", "")
         });
         Constraint { is_distinct: constraint.match_attribute.is_none(), domain: domain.to_owned(), id: id.to_owned() }

@@ -7,14 +7,21 @@ use super::claim::{Alternative, Claim, Constraint, MAX_RESULTS, Request};
 use super::search::{MAX_DEVICES, MAX_STEPS, Search};
 use super::selectors::Verdict;
 use super::usage::Obstacle;
-use super::{Catalog, DeviceId, Inventory, Refusal, Spec, Usage};
+use super::{AllocationError, Catalog, ClaimSpecId, DeviceId, Inventory, Usage};
 
 /// The maximum number of characters quoted from an expression: enough to identify it on one line.
 const MAX_QUOTED: usize = 120;
 
 impl Inventory {
     /// Explains an error that [`Self::allocate`] returned for the same arguments. The caller adds the claim's name.
-    pub fn explain(&self, catalog: &Catalog, usage: &Usage, node: u32, claims: &[Spec], refusal: Refusal) -> String {
+    pub fn explain(
+        &self,
+        catalog: &Catalog,
+        usage: &Usage,
+        node: u32,
+        claims: &[ClaimSpecId],
+        refusal: AllocationError,
+    ) -> String {
         let question = AllocationQuery { inventory: self, catalog, usage, node, claims };
         let Some(claim) = claims.get(refusal.claim()).map(|spec| catalog.get(*spec)) else { return String::new() };
         if let Some(fault) = &claim.fault {
@@ -23,7 +30,7 @@ impl Inventory {
         let Some(request) = claim.requests.get(refusal.request as usize) else { return String::new() };
         let name = &request.name;
         match refusal.cause {
-            Cause::TooFew | Cause::Fault => question.too_few(claim, request),
+            Cause::TooFew | Cause::InvalidClaim => question.too_few(claim, request),
             Cause::NoCombination => question.no_combination(refusal.claim(), claim, request),
             Cause::SelectorFails { filter, device } => {
                 let (expression, how) = catalog.selectors.failure(filter, self.get(device).kind).unwrap_or_default();
@@ -36,7 +43,7 @@ impl Inventory {
             Cause::AllBreakConstraint(device) => format!(
                 "request {name} has allocationMode All, but device {} does not satisfy {}",
                 question.name(device),
-                listed(&claim.constraints)
+                describe_constraints(&claim.constraints)
             ),
             Cause::TooManyResults => {
                 format!("allocationMode All matches too many devices; the limit is {MAX_RESULTS} per claim")
@@ -70,9 +77,9 @@ impl AllocationQuery<'_> {
 
     /// Describes how many devices are free, how many the request needs, and why the others are unavailable.
     fn shortage(&self, asked: &Alternative, is_alone: bool) -> String {
-        let seen = self.inventory.seen_from(self.node);
+        let seen = self.inventory.visible_devices(self.node);
         let matching: Vec<_> = seen.filter(|device| self.verdict(asked, *device) == Verdict::Matches).collect();
-        let withheld = self.withheld(asked);
+        let withheld = self.exclusion_reason(asked);
         if matching.is_empty() {
             return withheld
                 .unwrap_or_else(|| format!("no device matches request {} (DeviceClass {})", asked.name, asked.class));
@@ -123,12 +130,14 @@ impl AllocationQuery<'_> {
                 format!("insufficient {} in shared counter set {}", counter.name, counter.set)
             }
             Obstacle::Overdrawn => "overcommitted shared counters in the device pool".to_owned(),
-            Obstacle::Barred => "shared counters, but feature gate DRAPartitionableDevices is disabled".to_owned(),
+            Obstacle::CountersGateDisabled => {
+                "shared counters, but feature gate DRAPartitionableDevices is disabled".to_owned()
+            }
         }
     }
 
     /// Explains why a matching device on the node is excluded from the search, if one is.
-    fn withheld(&self, asked: &Alternative) -> Option<String> {
+    fn exclusion_reason(&self, asked: &Alternative) -> Option<String> {
         let inventory = self.inventory;
         let features = self.catalog.features;
         let unusable = inventory.nodes[self.node as usize].unusable;
@@ -162,7 +171,7 @@ impl AllocationQuery<'_> {
             if Search::new(*self, Some((place, waived.clone()))).run().is_ok() {
                 return format!(
                     "enough devices are free, but too few of them satisfy {}",
-                    listed(&claim.constraints[waived])
+                    describe_constraints(&claim.constraints[waived])
                 );
             }
         }
@@ -170,7 +179,7 @@ impl AllocationQuery<'_> {
         for asked in &request.alternatives {
             let before = free.len();
             self.candidates(asked, |device, _| free.push(device));
-            if free.len() - before < asked.count.unwrap_or_else(|| self.all(asked).count()) {
+            if free.len() - before < asked.count.unwrap_or_else(|| self.all_matching(asked).count()) {
                 free.truncate(before);
             }
         }
@@ -182,7 +191,7 @@ impl AllocationQuery<'_> {
         let devices = || free.iter().map(|device| self.inventory.get(*device));
         let requests: usize = self.claims.iter().map(|spec| self.catalog.get(*spec).requests.len()).sum();
         let has_counters = devices().any(|device| !device.counters.is_empty());
-        let count = |asked: &Alternative| asked.count.unwrap_or_else(|| self.all(asked).count());
+        let count = |asked: &Alternative| asked.count.unwrap_or_else(|| self.all_matching(asked).count());
         let most = claim.requests.iter().filter_map(|request| request.alternatives.iter().map(count).max());
         let most = most.fold(0, usize::saturating_add);
         let limits = [
@@ -203,7 +212,7 @@ impl AllocationQuery<'_> {
     }
 }
 
-fn listed(constraints: &[Constraint]) -> String {
+fn describe_constraints(constraints: &[Constraint]) -> String {
     let each = constraints.iter().map(|Constraint { is_distinct, domain, id }| {
         format!("{} {domain}/{id}", if *is_distinct { "distinctAttribute" } else { "matchAttribute" })
     });

@@ -58,7 +58,7 @@ impl Features {
     };
 
     /// Returns the default feature gates of a Kubernetes version.
-    pub fn of(version: KubernetesVersion) -> Self {
+    pub fn for_version(version: KubernetesVersion) -> Self {
         let mut features = Self::default();
         for (_, since, field) in GATES {
             *field(&mut features) = since.is_some_and(|since| since.parse().is_ok_and(|since| version >= since));

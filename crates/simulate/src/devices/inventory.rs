@@ -4,10 +4,10 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::claim::Alternative;
-use super::places::{Place, Selection};
-use super::pools::Unusable;
+use super::node_access::{NodeAccess, Selection};
+use super::pools::PoolError;
 use super::selectors::Verdict;
-use super::{Catalog, Spec};
+use super::{Catalog, ClaimSpecId};
 use crate::objects::{DeviceCapacity, DeviceTaint};
 use crate::quantity::Quantity;
 
@@ -42,7 +42,7 @@ pub struct UnusablePool<'a> {
     pub driver: &'a str,
     pub pool: &'a str,
     /// The reason, which completes "the pool is".
-    pub why: &'a Unusable,
+    pub why: &'a PoolError,
 }
 
 /// The devices of a set of nodes. It must be used with the catalog that it was created with.
@@ -53,7 +53,7 @@ pub struct Inventory {
     pub(super) pools: Vec<Pool>,
     /// Each pool's devices sorted by name, stored in the pool's index range.
     pub(super) by_name: Vec<DeviceId>,
-    pub(super) nodes: Vec<View>,
+    pub(super) nodes: Vec<NodeDevices>,
     pub(super) selections: Vec<Selection>,
     pub(super) counters: Vec<Counter>,
     /// The total number of capacities across all devices.
@@ -67,7 +67,7 @@ pub(super) struct Pool {
     pub(super) driver: Arc<str>,
     pub(super) name: String,
     pub(super) devices: Range<u32>,
-    pub(super) unusable: Option<Unusable>,
+    pub(super) unusable: Option<PoolError>,
 }
 
 #[derive(Debug)]
@@ -76,14 +76,14 @@ pub(super) struct Device {
     pub(super) name: Box<str>,
     pub(super) pool: u32,
     pub(super) kind: u32,
-    pub(super) place: Place,
+    pub(super) place: NodeAccess,
     pub(super) binds_to_node: bool,
     /// Whether the device allows multiple allocations and `DRAConsumableCapacity` is enabled.
     pub(super) is_shared: bool,
     /// Whether the device has binding conditions while their feature gate is disabled. No selector matches it.
     pub(super) is_hidden: bool,
     /// Whether the device consumes counters while their feature gate is disabled. It matches but is never allocated.
-    pub(super) is_barred: bool,
+    pub(super) needs_counters_gate: bool,
     /// The taints that block allocation, from the device and from DeviceTaintRules.
     pub(super) taints: Box<[DeviceTaint]>,
     /// The amount that the device consumes of each counter.
@@ -103,7 +103,7 @@ pub(super) struct Counter {
 
 /// The devices visible to one node.
 #[derive(Clone, Debug, Default)]
-pub(super) struct View {
+pub(super) struct NodeDevices {
     /// The devices of the node's usable slices, in search order. With `perDeviceNodeSelection`, some can belong to other
     /// nodes.
     pub(super) runs: Vec<Range<u32>>,
@@ -121,7 +121,7 @@ impl Inventory {
     pub fn device(&self, id: DeviceId) -> DeviceInfo<'_> {
         let device = self.get(id);
         let pool = &self.pools[device.pool as usize];
-        let (is_local, node) = if let Place::Local(node) = device.place { (true, node) } else { (false, None) };
+        let (is_local, node) = if let NodeAccess::Local(node) = device.place { (true, node) } else { (false, None) };
         DeviceInfo { driver: &pool.driver, pool: &pool.name, name: &device.name, is_local, node }
     }
 
@@ -136,16 +136,16 @@ impl Inventory {
     /// Returns whether the node can access the device.
     pub fn is_on(&self, device: DeviceId, node: u32) -> bool {
         match self.get(device).place {
-            Place::Local(own) => own == Some(node),
-            Place::Selected(number) => self.selections[number as usize].nodes.binary_search(&node).is_ok(),
-            Place::Everywhere => true,
-            Place::Nowhere => false,
+            NodeAccess::Local(own) => own == Some(node),
+            NodeAccess::Selected(number) => self.selections[number as usize].nodes.binary_search(&node).is_ok(),
+            NodeAccess::Everywhere => true,
+            NodeAccess::Nowhere => false,
         }
     }
 
     /// Returns, for each request, the devices that match the DeviceClass and selectors of any of its alternatives. This
     /// includes allocated devices and covers all nodes and pools.
-    pub fn selected<'a>(&self, catalog: &'a Catalog, spec: Spec) -> Vec<Selected<'a>> {
+    pub fn selected<'a>(&self, catalog: &'a Catalog, spec: ClaimSpecId) -> Vec<Selected<'a>> {
         let requests = catalog.get(spec).requests.iter().map(|request| {
             let is_selected = |id: &DeviceId| {
                 let mut verdicts =
@@ -170,7 +170,7 @@ impl Inventory {
     }
 
     /// Returns the devices that the search considers for a node.
-    pub(super) fn seen_from(&self, node: u32) -> impl Iterator<Item = DeviceId> {
+    pub(super) fn visible_devices(&self, node: u32) -> impl Iterator<Item = DeviceId> {
         self.nodes[node as usize].runs.iter().cloned().flatten().map(DeviceId)
     }
 
@@ -180,10 +180,10 @@ impl Inventory {
     pub(super) fn verdict(&self, catalog: &Catalog, alternative: &Alternative, id: DeviceId, node: u32) -> Verdict {
         let device = self.get(id);
         if device.is_hidden {
-            return Verdict::Differs;
+            return Verdict::NoMatch;
         }
         match catalog.selectors.verdict(alternative.filter, device.kind) {
-            Verdict::Matches if !self.is_on(id, node) => Verdict::Differs,
+            Verdict::Matches if !self.is_on(id, node) => Verdict::NoMatch,
             verdict => verdict,
         }
     }

@@ -97,7 +97,7 @@ impl Member {
 
 /// The interned fields that share one name, keyed by value.
 #[derive(Debug)]
-struct Named {
+struct FieldsByValue {
     domain: Option<Arc<str>>,
     id: Arc<str>,
     attributes: HashMap<(Arc<[Member]>, bool), Arc<Field>>,
@@ -108,7 +108,7 @@ struct Named {
 #[derive(Debug, Default)]
 pub(super) struct Kinds {
     pub(super) all: Vec<Kind>,
-    named: Vec<Named>,
+    named: Vec<FieldsByValue>,
     names: HashMap<String, usize>,
     fields: u32,
 }
@@ -145,7 +145,7 @@ impl Kinds {
 
     fn attribute(&mut self, name: &str, attribute: &DeviceAttribute) -> Arc<Field> {
         let place = self.name(name);
-        let Named { domain, id, attributes, .. } = &mut self.named[place];
+        let FieldsByValue { domain, id, attributes, .. } = &mut self.named[place];
         Arc::clone(attributes.entry(Member::all_of(attribute)).or_insert_with_key(|(members, is_list)| {
             let value = if *is_list {
                 members.iter().map(Member::value).collect::<Option<_>>().map(Value::List)
@@ -168,7 +168,7 @@ impl Kinds {
 
     fn capacity(&mut self, name: &str, amount: Quantity) -> Arc<Field> {
         let place = self.name(name);
-        let Named { domain, id, capacities, .. } = &mut self.named[place];
+        let FieldsByValue { domain, id, capacities, .. } = &mut self.named[place];
         Arc::clone(capacities.entry(amount).or_insert_with(|| {
             self.fields += 1;
             let (domain, id, value) = (domain.clone(), Arc::clone(id), Some(Value::Quantity(amount)));
@@ -187,7 +187,12 @@ impl Kinds {
     fn name(&mut self, name: &str) -> usize {
         self.names.get(name).copied().unwrap_or_else(|| {
             let (domain, id) = name.split_once('/').map_or((None, name), |(domain, id)| (Some(domain.into()), id));
-            self.named.push(Named { domain, id: id.into(), attributes: HashMap::new(), capacities: HashMap::new() });
+            self.named.push(FieldsByValue {
+                domain,
+                id: id.into(),
+                attributes: HashMap::new(),
+                capacities: HashMap::new(),
+            });
             self.names.insert(name.to_owned(), self.named.len() - 1);
             self.named.len() - 1
         })

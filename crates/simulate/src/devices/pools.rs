@@ -5,15 +5,15 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::inventory::{Counter, Device, Pool, View};
-use super::places::{Place, Places};
+use super::inventory::{Counter, Device, NodeDevices, Pool};
+use super::node_access::{NodeAccess, NodeAccessResolver};
 use super::{Catalog, DeviceId, Inventory};
 use crate::objects::{self, DeviceTaint, DeviceTaintSelector, ResourceSliceSpec};
 use crate::quantity::Quantity;
 
 /// The reason why no device can be allocated from a pool.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Unusable {
+pub enum PoolError {
     /// The number of slices in the newest generation does not match `resourceSliceCount`.
     Incomplete {
         slices: usize,
@@ -24,7 +24,7 @@ pub enum Unusable {
     Invalid(String),
 }
 
-impl fmt::Display for Unusable {
+impl fmt::Display for PoolError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Incomplete { slices, expected } => {
@@ -53,16 +53,16 @@ impl Inventory {
         let has_shares = catalog.features.consumable_capacity;
         let mut builder = Builder {
             catalog,
-            inventory: Self { nodes: vec![View::default(); nodes.len()], has_shares, ..Self::default() },
-            places: Places::new(nodes),
+            inventory: Self { nodes: vec![NodeDevices::default(); nodes.len()], has_shares, ..Self::default() },
+            places: NodeAccessResolver::new(nodes),
             last_runs: vec![Vec::new(); nodes.len()],
-            is_last: vec![None; nodes.len()],
-            before: (&[], 0),
+            deferred_pool: vec![None; nodes.len()],
+            previous_devices: (&[], 0),
         };
         builder.inventory.devices.reserve(slices.iter().map(|slice| slice.devices.len()).sum());
         for pool in slices.chunk_by(|one, other| one.driver == other.driver && one.pool.name == other.pool.name) {
             let newest = pool.partition_point(|slice| slice.pool.generation == pool[0].pool.generation);
-            builder.pool(&pool[..newest]);
+            builder.add_pool(&pool[..newest]);
         }
         let Builder { mut inventory, places, last_runs, .. } = builder;
         for (view, last) in inventory.nodes.iter_mut().zip(last_runs) {
@@ -77,17 +77,17 @@ impl Inventory {
 struct Builder<'a> {
     catalog: &'a mut Catalog,
     inventory: Inventory,
-    places: Places<'a>,
+    places: NodeAccessResolver<'a>,
     /// For each node, the devices of pools with binding conditions, which are tried last.
     last_runs: Vec<Vec<Range<u32>>>,
     /// For each node, the most recently added pool with binding conditions.
-    is_last: Vec<Option<u32>>,
+    deferred_pool: Vec<Option<u32>>,
     /// The devices of the previous non-empty slice and the index of the first. Nodes of one type list similar devices.
-    before: (&'a [objects::Device], usize),
+    previous_devices: (&'a [objects::Device], usize),
 }
 
 /// The state of the pool that is being built.
-struct Reading<'a> {
+struct PoolState<'a> {
     number: u32,
     driver: Arc<str>,
     /// Counter indexes by set and name.
@@ -100,28 +100,28 @@ struct Reading<'a> {
 
 impl<'a> Builder<'a> {
     /// Adds a pool from the slices of its newest generation.
-    fn pool(&mut self, slices: &[&'a ResourceSliceSpec]) {
+    fn add_pool(&mut self, slices: &[&'a ResourceSliceSpec]) {
         let Some(first) = slices.first() else { return };
         let known = self.inventory.pools.last().map(|pool| &pool.driver).filter(|driver| ***driver == *first.driver);
-        let mut pool = Reading {
+        let mut pool = PoolState {
             number: self.inventory.pools.len() as u32,
             driver: known.map_or_else(|| first.driver.as_str().into(), Arc::clone),
             counters: BTreeMap::new(),
             rules: self.rules(first),
             invalid: None,
         };
-        self.counters(&mut pool, slices);
+        self.add_counters(&mut pool, slices);
         let start = self.inventory.devices.len() as u32;
-        let runs: Vec<_> = slices.iter().map(|slice| self.slice(&mut pool, slice)).collect();
+        let runs: Vec<_> = slices.iter().map(|slice| self.add_slice(&mut pool, slice)).collect();
         let devices = start..self.inventory.devices.len() as u32;
         self.index(&mut pool, devices.clone());
         let expected = first.pool.resource_slice_count;
         let unusable = if expected == Some(slices.len() as i64) {
-            pool.invalid.map(Unusable::Invalid)
+            pool.invalid.map(PoolError::Invalid)
         } else {
-            Some(Unusable::Incomplete { slices: slices.len(), expected })
+            Some(PoolError::Incomplete { slices: slices.len(), expected })
         };
-        self.show(pool.number, slices, &runs, unusable.is_none());
+        self.attach_to_nodes(pool.number, slices, &runs, unusable.is_none());
         self.inventory.pools.push(Pool { driver: pool.driver, name: first.pool.name.clone(), devices, unusable });
     }
 
@@ -134,7 +134,7 @@ impl<'a> Builder<'a> {
         rules.collect()
     }
 
-    fn counters(&mut self, pool: &mut Reading<'a>, slices: &[&'a ResourceSliceSpec]) {
+    fn add_counters(&mut self, pool: &mut PoolState<'a>, slices: &[&'a ResourceSliceSpec]) {
         let is_on = self.catalog.features.partitionable_devices;
         for set in slices.iter().filter(|_| is_on).flat_map(|slice| &slice.shared_counters) {
             let all = &mut self.inventory.counters;
@@ -150,7 +150,7 @@ impl<'a> Builder<'a> {
     }
 
     /// Adds a slice's devices. Returns their index range and the node selections that make the slice visible.
-    fn slice(&mut self, pool: &mut Reading<'a>, slice: &'a ResourceSliceSpec) -> (Range<u32>, Vec<Place>) {
+    fn add_slice(&mut self, pool: &mut PoolState<'a>, slice: &'a ResourceSliceSpec) -> (Range<u32>, Vec<NodeAccess>) {
         let start = self.inventory.devices.len() as u32;
         let of_slice = self.places.find(&slice.node_name, slice.all_nodes, slice.node_selector.as_ref());
         let mut places = vec![of_slice];
@@ -163,11 +163,11 @@ impl<'a> Builder<'a> {
             if !places.contains(&place) {
                 places.push(place);
             }
-            let like = self.before.0.get(index).map(|like| (like, self.before.1 + index));
-            self.device(pool, device, place, like);
+            let like = self.previous_devices.0.get(index).map(|like| (like, self.previous_devices.1 + index));
+            self.add_device(pool, device, place, like);
         }
         if !slice.devices.is_empty() {
-            self.before = (&slice.devices, start as usize);
+            self.previous_devices = (&slice.devices, start as usize);
         }
         let needs_gate = slice.per_device_node_selection || !slice.shared_counters.is_empty();
         if needs_gate && !self.catalog.features.partitionable_devices {
@@ -176,11 +176,11 @@ impl<'a> Builder<'a> {
         (start..self.inventory.devices.len() as u32, places)
     }
 
-    fn device(
+    fn add_device(
         &mut self,
-        pool: &mut Reading<'a>,
+        pool: &mut PoolState<'a>,
         device: &objects::Device,
-        place: Place,
+        place: NodeAccess,
         like: Option<(&objects::Device, usize)>,
     ) {
         let features = self.catalog.features;
@@ -205,7 +205,7 @@ impl<'a> Builder<'a> {
             binds_to_node: device.binds_to_node,
             is_shared: device.allow_multiple_allocations && features.consumable_capacity,
             is_hidden: !device.binding_conditions.is_empty() && !features.binding_conditions,
-            is_barred: !device.consumes_counters.is_empty() && !features.partitionable_devices,
+            needs_counters_gate: !device.consumes_counters.is_empty() && !features.partitionable_devices,
             taints,
             counters: if features.partitionable_devices { pool.consumption(device) } else { Box::default() },
             capacity,
@@ -214,7 +214,7 @@ impl<'a> Builder<'a> {
     }
 
     /// Indexes a pool's devices by name.
-    fn index(&mut self, pool: &mut Reading<'a>, devices: Range<u32>) {
+    fn index(&mut self, pool: &mut PoolState<'a>, devices: Range<u32>) {
         let name = |id: &DeviceId| &self.inventory.get(*id).name;
         let mut by_name: Vec<_> = devices.map(DeviceId).collect();
         by_name.sort_by_key(name);
@@ -225,8 +225,14 @@ impl<'a> Builder<'a> {
     }
 
     /// Makes a pool's devices visible to its nodes, or records on those nodes that the pool is unusable.
-    fn show(&mut self, pool: u32, slices: &[&ResourceSliceSpec], runs: &[(Range<u32>, Vec<Place>)], is_usable: bool) {
-        let nodes_of = |places: &[Place]| {
+    fn attach_to_nodes(
+        &mut self,
+        pool: u32,
+        slices: &[&ResourceSliceSpec],
+        runs: &[(Range<u32>, Vec<NodeAccess>)],
+        is_usable: bool,
+    ) {
+        let nodes_of = |places: &[NodeAccess]| {
             let mut nodes = Vec::new();
             for place in places {
                 self.places.list(*place, &mut nodes);
@@ -237,7 +243,7 @@ impl<'a> Builder<'a> {
         };
         for (slice, (_, places)) in slices.iter().zip(runs) {
             if slice.devices.iter().any(|device| !device.binding_conditions.is_empty()) {
-                nodes_of(places).for_each(|node| self.is_last[node] = Some(pool));
+                nodes_of(places).for_each(|node| self.deferred_pool[node] = Some(pool));
             }
         }
         for (run, places) in runs {
@@ -247,7 +253,8 @@ impl<'a> Builder<'a> {
                     view.unusable.get_or_insert(pool);
                     continue;
                 }
-                let runs = if self.is_last[node] == Some(pool) { &mut self.last_runs[node] } else { &mut view.runs };
+                let runs =
+                    if self.deferred_pool[node] == Some(pool) { &mut self.last_runs[node] } else { &mut view.runs };
                 match runs.last_mut() {
                     Some(last) if last.end == run.start => last.end = run.end,
                     _ if run.is_empty() => {}
@@ -258,7 +265,7 @@ impl<'a> Builder<'a> {
     }
 }
 
-impl Reading<'_> {
+impl PoolState<'_> {
     /// Returns the amount that a device consumes of each counter.
     fn consumption(&mut self, device: &objects::Device) -> Box<[(u32, Quantity)]> {
         let mut taken: BTreeMap<u32, Quantity> = BTreeMap::new();

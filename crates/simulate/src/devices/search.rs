@@ -15,7 +15,7 @@ use super::allocate::{AllocationQuery, Cause};
 use super::claim::{Alternative, Constraint, MAX_RESULTS};
 use super::selectors::Verdict;
 use super::usage::Obstacle;
-use super::{Allocation, DeviceId, Refusal};
+use super::{Allocation, AllocationError, DeviceId};
 
 /// The maximum number of device checks per search. They take under a second; kube-scheduler stops after ten seconds.
 pub(super) const MAX_STEPS: usize = 2_000_000;
@@ -33,7 +33,7 @@ struct Demand {
 
 /// One alternative for satisfying a request.
 struct Choice<'a> {
-    asked: &'a Alternative,
+    alternative: &'a Alternative,
     claim: usize,
     /// All constraints of the claim.
     constraints: &'a [Constraint],
@@ -66,7 +66,7 @@ enum Stop {
     TooManyResults,
     /// The search needs to backtrack, which the first attempt does not do.
     FirstAttempt,
-    Refused(Refusal),
+    Refused(AllocationError),
 }
 
 /// The search position: `picked` devices are selected for `choice`, and `from` is the next candidate to try.
@@ -79,7 +79,7 @@ struct Position {
 }
 
 pub(super) struct Search<'a> {
-    question: AllocationQuery<'a>,
+    query: AllocationQuery<'a>,
     demands: Vec<Demand>,
     choices: Vec<Choice<'a>>,
     candidates: Vec<Candidate>,
@@ -102,10 +102,16 @@ impl<'a> Search<'a> {
                 let first_choice = choices.len();
                 for asked in &asked.alternatives {
                     let first = candidates.len();
-                    list(&question, asked, &mut candidates);
+                    collect_candidates(&question, asked, &mut candidates);
                     let count = asked.count.unwrap_or(candidates.len() - first);
                     let constraints = &of_claim.constraints;
-                    choices.push(Choice { asked, claim, constraints, count, candidates: first..candidates.len() });
+                    choices.push(Choice {
+                        alternative: asked,
+                        claim,
+                        constraints,
+                        count,
+                        candidates: first..candidates.len(),
+                    });
                 }
                 demands.push(Demand { claim, request, choices: first_choice..choices.len() });
                 if candidates.len() > MAX_STEPS {
@@ -118,7 +124,7 @@ impl<'a> Search<'a> {
         }
         let (picks, steps) = (Picks::new(question, waived), candidates.len());
         Self {
-            question,
+            query: question,
             demands,
             choices,
             candidates,
@@ -130,14 +136,14 @@ impl<'a> Search<'a> {
         }
     }
 
-    pub(super) fn run(mut self) -> Result<Vec<Allocation>, Refusal> {
-        let mut outcome = self.serve(0);
+    pub(super) fn run(mut self) -> Result<Vec<Allocation>, AllocationError> {
+        let mut outcome = self.satisfy(0);
         if matches!(outcome, Err(Stop::FirstAttempt)) {
             self.is_first_attempt = false;
             self.picks.clear();
             // An error applies only if kube-scheduler would reach it, so do not prune if an error is possible.
             self.pruning = (!self.may_meet_error()).then(|| Pruning::new(&self));
-            outcome = self.serve(0);
+            outcome = self.satisfy(0);
         }
         match outcome {
             Ok(()) => Ok(self.picks.allocations()),
@@ -148,12 +154,12 @@ impl<'a> Search<'a> {
 
     fn may_meet_error(&self) -> bool {
         self.candidates.iter().any(|candidate| candidate.availability == Availability::Fails)
-            || self.choices.iter().any(|choice| choice.asked.is_for_all_under_constraint())
+            || self.choices.iter().any(|choice| choice.alternative.is_for_all_under_constraint())
     }
 
-    fn refusal(&self, demand: usize, cause: Cause) -> Refusal {
+    fn refusal(&self, demand: usize, cause: Cause) -> AllocationError {
         let (claim, request) = self.demands.get(demand).map_or((0, 0), |demand| (demand.claim, demand.request));
-        Refusal::new(claim, request, cause)
+        AllocationError::new(claim, request, cause)
     }
 
     fn refuse(&self, demand: usize, cause: Cause) -> Result<(), Stop> {
@@ -161,14 +167,14 @@ impl<'a> Search<'a> {
     }
 
     /// Satisfies a request and all following requests.
-    fn serve(&mut self, demand: usize) -> Result<(), Stop> {
+    fn satisfy(&mut self, demand: usize) -> Result<(), Stop> {
         if self.steps > MAX_STEPS {
             return self.refuse(self.furthest, Cause::TooManySteps);
         }
         let Some(Demand { claim, choices, .. }) = self.demands.get(demand) else { return Ok(()) };
         let (claim, choices) = (*claim, choices.clone());
         self.furthest = self.furthest.max(demand);
-        let situation = self.situation(demand);
+        let situation = self.state_key(demand);
         if self.has_failed(situation.as_ref()) {
             return Err(Stop::DeadEnd);
         }
@@ -194,9 +200,9 @@ impl<'a> Search<'a> {
 
     /// Picks the remaining devices of a choice, then satisfies the following requests.
     fn pick(&mut self, at: Position) -> Result<(), Stop> {
-        let Choice { asked, count, ref candidates, .. } = self.choices[at.choice];
+        let Choice { alternative: asked, count, ref candidates, .. } = self.choices[at.choice];
         if at.picked == count {
-            return self.serve(at.demand + 1);
+            return self.satisfy(at.demand + 1);
         }
         if self.picks.len() == MAX_DEVICES {
             return self.refuse(at.demand, Cause::TooManyDevices);
@@ -225,7 +231,7 @@ impl<'a> Search<'a> {
                 (Availability::Full, _) | (_, Fit::BreaksConstraint | Fit::TooLittleLeft) => continue,
                 (_, Fit::Fits) => {}
             }
-            let likeness = self.likeness(device);
+            let likeness = self.equivalence_class(device);
             if likeness.is_some_and(|likeness| tried.contains(&likeness)) {
                 continue;
             }
@@ -246,14 +252,14 @@ impl<'a> Search<'a> {
 }
 
 /// Appends the candidates of a choice.
-fn list(question: &AllocationQuery<'_>, asked: &Alternative, candidates: &mut Vec<Candidate>) {
+fn collect_candidates(question: &AllocationQuery<'_>, asked: &Alternative, candidates: &mut Vec<Candidate>) {
     if asked.count.is_some() {
         question.candidates(asked, |device, verdict| {
             let availability = if verdict == Verdict::Fails { Availability::Fails } else { Availability::Available };
             candidates.push(Candidate { device, availability });
         });
     } else {
-        candidates.extend(question.all(asked).map(|device| {
+        candidates.extend(question.all_matching(asked).map(|device| {
             let availability = match question.usage.obstacle(question.inventory, question.catalog, asked, device) {
                 None => Availability::Available,
                 Some(Obstacle::Capacity(_)) => Availability::Full,

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use super::cel::{Program, Read, Reads};
+use super::cel::{FieldRead, Program, Reads};
 use super::kinds::{Kind, Kinds};
 
 /// The maximum number of cached verdicts per selector. A cluster has a few dozen device models. A selector that
@@ -21,7 +21,7 @@ const MAX_READS: usize = 32;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Matches = 1,
-    Differs,
+    NoMatch,
     /// A selector fails to evaluate.
     Fails,
 }
@@ -36,32 +36,33 @@ struct Selector {
 #[derive(Debug, Default)]
 struct Memo {
     /// The fields that any cached evaluation read.
-    reads: Vec<Read>,
-    verdicts: HashMap<Sight, Verdict>,
+    reads: Vec<FieldRead>,
+    verdicts: HashMap<CacheKey, Verdict>,
     /// The most recently queried kind. The next kind is usually equivalent.
     last: Option<(u32, Verdict)>,
 }
 
 /// The device properties that a selector read: the driver, `allowMultipleAllocations` and the field IDs.
-type Sight = (Arc<str>, bool, Vec<u32>);
+type CacheKey = (Arc<str>, bool, Vec<u32>);
 
 impl Memo {
     fn recall(&mut self, kinds: &[Kind], number: u32) -> Option<Verdict> {
         let kind = &kinds[number as usize];
         let is_alike = |other: &Kind| {
-            let is_same =
-                |Read { table, domain, id }: &Read| kind.field(*table, domain, id) == other.field(*table, domain, id);
+            let is_same = |FieldRead { table, domain, id }: &FieldRead| {
+                kind.field(*table, domain, id) == other.field(*table, domain, id)
+            };
             kind.driver == other.driver
                 && kind.allow_multiple_allocations == other.allow_multiple_allocations
                 && self.reads.iter().all(is_same)
         };
         if !self.last.is_some_and(|(last, _)| is_alike(&kinds[last as usize])) {
-            self.last = self.verdicts.get(&self.sight(kind)).map(|verdict| (number, *verdict));
+            self.last = self.verdicts.get(&self.cache_key(kind)).map(|verdict| (number, *verdict));
         }
         self.last.map(|(_, verdict)| verdict)
     }
 
-    fn sight(&self, kind: &Kind) -> Sight {
+    fn cache_key(&self, kind: &Kind) -> CacheKey {
         let fields = self.reads.iter().map(|read| kind.field(read.table, &read.domain, &read.id));
         let numbers = fields.map(|field| field.map_or(0, |field| field.number));
         (Arc::clone(&kind.driver), kind.allow_multiple_allocations, numbers.collect())
@@ -69,7 +70,7 @@ impl Memo {
 
     fn remember(&mut self, kind: &Kind, mut reads: Reads, verdict: Verdict) {
         reads.fields.retain(|read| !self.reads.contains(read));
-        if reads.is_everything || self.reads.len() + reads.fields.len() > MAX_READS {
+        if reads.depends_on_all || self.reads.len() + reads.fields.len() > MAX_READS {
             return;
         }
         if !reads.fields.is_empty() {
@@ -78,7 +79,7 @@ impl Memo {
             self.last = None;
         }
         if self.verdicts.len() < MAX_REMEMBERED {
-            self.verdicts.insert(self.sight(kind), verdict);
+            self.verdicts.insert(self.cache_key(kind), verdict);
         }
     }
 }
@@ -129,10 +130,10 @@ impl Selectors {
     }
 
     pub(super) fn expressions(&self, filter: u32) -> impl Iterator<Item = &str> {
-        self.of(filter).map(|selector| &*selector.expression)
+        self.in_filter(filter).map(|selector| &*selector.expression)
     }
 
-    fn of(&self, filter: u32) -> impl Iterator<Item = &Selector> {
+    fn in_filter(&self, filter: u32) -> impl Iterator<Item = &Selector> {
         self.filters[filter as usize].selectors.iter().map(|number| &self.compiled[*number as usize])
     }
 
@@ -142,7 +143,7 @@ impl Selectors {
         let verdicts = self.filters[filter as usize].verdicts.get();
         match verdicts.map_or(0, |verdicts| verdicts[kind as usize].load(Relaxed)) {
             1 => Verdict::Matches,
-            2 => Verdict::Differs,
+            2 => Verdict::NoMatch,
             3 => Verdict::Fails,
             _ => self.first_verdict(filter, kind),
         }
@@ -150,18 +151,18 @@ impl Selectors {
 
     #[cold]
     fn first_verdict(&self, filter: u32, kind: u32) -> Verdict {
-        let mut each = self.of(filter).map(|selector| self.ask(selector, kind));
+        let mut each = self.in_filter(filter).map(|selector| self.selector_verdict(selector, kind));
         let verdict = each.find(|verdict| *verdict != Verdict::Matches).unwrap_or(Verdict::Matches);
         let unasked = || self.kinds.all.iter().map(|_| AtomicU8::default()).collect();
         self.filters[filter as usize].verdicts.get_or_init(unasked)[kind as usize].store(verdict as u8, Relaxed);
         verdict
     }
 
-    fn ask(&self, selector: &Selector, kind: u32) -> Verdict {
+    fn selector_verdict(&self, selector: &Selector, kind: u32) -> Verdict {
         match &self.kinds.all[kind as usize].inferred_by {
             Some(held) if held.contains(&selector.expression) => Verdict::Matches,
             Some(_) if self.evaluate(selector, kind) == Verdict::Matches => Verdict::Matches,
-            Some(_) => Verdict::Differs,
+            Some(_) => Verdict::NoMatch,
             None => self.evaluate(selector, kind),
         }
     }
@@ -175,14 +176,15 @@ impl Selectors {
         let kind = &self.kinds.all[kind as usize];
         self.evaluations.fetch_add(1, Relaxed);
         let (answer, reads) = program.evaluate(kind);
-        let verdict = answer.map_or(Verdict::Fails, |holds| if holds { Verdict::Matches } else { Verdict::Differs });
+        let verdict = answer.map_or(Verdict::Fails, |holds| if holds { Verdict::Matches } else { Verdict::NoMatch });
         memo.remember(kind, reads, verdict);
         verdict
     }
 
     /// Returns the expression that fails for a device kind, and its error message.
     pub(super) fn failure(&self, filter: u32, kind: u32) -> Option<(&str, String)> {
-        let selector = self.of(filter).find(|selector| self.ask(selector, kind) != Verdict::Matches)?;
+        let selector =
+            self.in_filter(filter).find(|selector| self.selector_verdict(selector, kind) != Verdict::Matches)?;
         let failure = selector.program.as_ref().ok()?.evaluate(&self.kinds.all[kind as usize]).0.err()?;
         Some((&selector.expression, failure.to_string()))
     }

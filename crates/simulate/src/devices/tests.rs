@@ -66,12 +66,12 @@ struct World {
 
 impl World {
     /// Creates a world with one node and the DeviceClass `any`.
-    fn of(slice: Value) -> Self {
+    fn from_slice(slice: Value) -> Self {
         Self::new(1, &[read(slice)])
     }
 
     fn new(nodes: usize, slices: &[ResourceSliceSpec]) -> Self {
-        let features = Features::of(KubernetesVersion::NEWEST_KNOWN);
+        let features = Features::for_version(KubernetesVersion::NEWEST_KNOWN);
         let mut catalog = Catalog::new(features, &[read(json!({"metadata": {"name": "any"}}))], &[]);
         let names = (0..nodes).map(|node| format!("node-{node}"));
         let nodes: Vec<_> = names.map(|name| (name.clone(), BTreeMap::from([("host".to_owned(), name)]))).collect();
@@ -80,11 +80,11 @@ impl World {
         Self { catalog, usage: Usage::new(&inventory), inventory }
     }
 
-    fn spec(&mut self, claim: &Value) -> Spec {
-        self.catalog.claim(&read(json!({"devices": claim})))
+    fn spec(&mut self, claim: &Value) -> ClaimSpecId {
+        self.catalog.intern_claim(&read(json!({"devices": claim})))
     }
 
-    fn allocate(&mut self, claims: &[Value]) -> Result<Vec<Allocation>, (Refusal, String)> {
+    fn allocate(&mut self, claims: &[Value]) -> Result<Vec<Allocation>, (AllocationError, String)> {
         let specs: Vec<_> = claims.iter().map(|claim| self.spec(claim)).collect();
         let Self { catalog, inventory, usage } = self;
         let outcome = inventory.allocate(catalog, usage, 0, &specs);
@@ -92,7 +92,7 @@ impl World {
     }
 
     /// Returns the names of the devices that a pod gets on the first node, or the error message.
-    fn ask(&mut self, claims: &[Value]) -> String {
+    fn describe_allocation(&mut self, claims: &[Value]) -> String {
         match self.allocate(claims) {
             Ok(allocations) => {
                 let results = allocations.iter().flat_map(Allocation::results);
@@ -103,7 +103,7 @@ impl World {
     }
 
     /// Marks devices on the first node as allocated to an existing claim.
-    fn hold(&mut self, devices: &[&str], more: &Value) -> Allocation {
+    fn mark_allocated(&mut self, devices: &[&str], more: &Value) -> Allocation {
         let result = |device| with(json!({"driver": "gpu.io", "pool": "node-0", "device": device}), more.clone());
         let results: Vec<_> = devices.iter().map(result).collect();
         let allocation = self.inventory.allocation(&read(json!({"devices": {"results": results}})));

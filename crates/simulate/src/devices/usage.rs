@@ -27,7 +27,7 @@ pub struct Usage {
 /// The number of allocation results that reference a device.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Holders {
-    whole: i32,
+    exclusive: i32,
     shares: i32,
 }
 
@@ -46,7 +46,7 @@ pub(super) enum Obstacle {
     /// The counter at this index is insufficient.
     Counter(u32),
     Overdrawn,
-    Barred,
+    CountersGateDisabled,
 }
 
 impl Usage {
@@ -56,7 +56,7 @@ impl Usage {
             holders: vec![Holders::default(); inventory.devices.len()],
             taken: vec![0; inventory.devices.len().div_ceil(64)],
             consumed: vec![0; inventory.capacities],
-            counters: inventory.counters.iter().map(|counter| wide(counter.value).max(0)).collect(),
+            counters: inventory.counters.iter().map(|counter| to_milli_i128(counter.value).max(0)).collect(),
             overdrawn: vec![0; inventory.pools.len()],
         }
     }
@@ -77,7 +77,7 @@ impl Usage {
     }
 
     /// Returns the remaining capacities of a device that allows multiple allocations. Empty for other devices.
-    pub fn left(&self, inventory: &Inventory, id: DeviceId) -> BTreeMap<String, Quantity> {
+    pub fn remaining_capacity(&self, inventory: &Inventory, id: DeviceId) -> BTreeMap<String, Quantity> {
         let device = inventory.get(id);
         let left = device.capacity.iter().enumerate().filter(|_| device.is_shared).map(|(place, (name, _))| {
             let left = if self.is_taken(id) { 0 } else { self.capacity_left(device, place) };
@@ -87,20 +87,20 @@ impl Usage {
     }
 
     fn change(&mut self, inventory: &Inventory, allocation: &Allocation, by: i32) {
-        for hold in allocation.holds.iter().filter(|hold| !hold.admin_access) {
+        for hold in allocation.entries.iter().filter(|hold| !hold.admin_access) {
             let (device, place) = (inventory.get(hold.device), hold.device.0 as usize);
             let was_free = self.is_free(hold.device);
             match &hold.share {
                 Some(share) => {
                     self.holders[place].shares += by;
                     for (consumed, amount) in self.consumed[device.first_capacity..].iter_mut().zip(share) {
-                        *consumed += i128::from(by) * wide(*amount);
+                        *consumed += i128::from(by) * to_milli_i128(*amount);
                     }
                 }
                 None => {
-                    self.holders[place].whole += by;
+                    self.holders[place].exclusive += by;
                     let word = &mut self.taken[place / 64];
-                    *word = *word & !(1 << (place % 64)) | u64::from(self.holders[place].whole > 0) << (place % 64);
+                    *word = *word & !(1 << (place % 64)) | u64::from(self.holders[place].exclusive > 0) << (place % 64);
                 }
             }
             // A device consumes its counters once, regardless of how many claims use it.
@@ -108,7 +108,7 @@ impl Usage {
             for (counter, amount) in &device.counters {
                 let left = &mut self.counters[*counter as usize];
                 let was_overdrawn = *left < 0;
-                *left -= more * wide(*amount);
+                *left -= more * to_milli_i128(*amount);
                 self.overdrawn[device.pool as usize] += i32::from(*left < 0) - i32::from(was_overdrawn);
             }
         }
@@ -132,7 +132,7 @@ impl Usage {
     }
 
     pub(super) fn capacity_left(&self, device: &Device, place: usize) -> i128 {
-        wide(device.capacity[place].1.value) - self.consumed[device.first_capacity + place]
+        to_milli_i128(device.capacity[place].1.value) - self.consumed[device.first_capacity + place]
     }
 
     pub(super) fn counter_left(&self, counter: u32) -> i128 {
@@ -160,11 +160,11 @@ impl Usage {
         if let Some(taint) = device.taints.iter().position(|taint| !asked.tolerates(taint)) {
             return Some(Obstacle::Taint(taint));
         }
-        if device.is_barred {
-            return Some(Obstacle::Barred);
+        if device.needs_counters_gate {
+            return Some(Obstacle::CountersGateDisabled);
         }
         if !device.counters.is_empty() && !asked.admin_access && !self.has_consumed_counters(device, id) {
-            let is_short = |(counter, amount): &&(u32, Quantity)| self.counter_left(*counter) < wide(*amount);
+            let is_short = |(counter, amount): &&(u32, Quantity)| self.counter_left(*counter) < to_milli_i128(*amount);
             if let Some((counter, _)) = device.counters.iter().find(is_short) {
                 return Some(Obstacle::Counter(*counter));
             }
@@ -175,11 +175,11 @@ impl Usage {
         if !device.is_shared && asked.capacity.is_empty() && self.is_free(id) {
             return None;
         }
-        lack(catalog, asked, device, |place| self.capacity_left(device, place))
+        capacity_obstacle(catalog, asked, device, |place| self.capacity_left(device, place))
     }
 }
 
-pub(super) fn wide(amount: Quantity) -> i128 {
+pub(super) fn to_milli_i128(amount: Quantity) -> i128 {
     amount.milli().into()
 }
 
@@ -195,7 +195,7 @@ pub(super) fn amounts(
 }
 
 /// Returns why a device lacks the capacity for a request, if it does. `left` returns each remaining capacity.
-pub(super) fn lack(
+pub(super) fn capacity_obstacle(
     catalog: &Catalog,
     asked: &Alternative,
     device: &Device,
@@ -206,7 +206,7 @@ pub(super) fn lack(
         return Some(Obstacle::NoCapacity);
     }
     amounts(catalog, asked, device).enumerate().find_map(|(place, amount)| match amount {
-        Some(amount) => (wide(amount) > left(place)).then_some(Obstacle::Capacity(place)),
+        Some(amount) => (to_milli_i128(amount) > left(place)).then_some(Obstacle::Capacity(place)),
         None => Some(Obstacle::Policy(place)),
     })
 }

@@ -5,18 +5,18 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use belay_core::labels::ZONE;
 
 use super::{FitReport, FreshNode, FreshNodes, PodFit, PodResult};
-use crate::cluster::claims::{HeldDevices, MOST_RESERVATIONS};
+use crate::cluster::claims::{AllocatedDevices, MAX_RESERVATIONS};
 use crate::cluster::requirement::Requirement;
 use crate::cluster::{Cluster, FitTarget};
-use crate::fresh::words::{self, AllocatedDevice, Unpredictable, allocated};
+use crate::fresh::output::{self, AllocatedDevice, Unpredictable, allocated};
 use crate::fresh::{NewNode, price};
 use crate::ids::{PodId, PoolId};
 use crate::reason::{Because, Reason};
 use crate::simulation::{Grant, Placement, PoolRefusal, Scheduler};
-use crate::unread::{self, Needs};
+use crate::unread::{self, QueryKind};
 
 /// A new node and its entry in the report.
-struct Named<'a> {
+struct NamedNode<'a> {
     node: &'a NewNode,
     pool: &'a str,
     /// The cheapest instance type. The report lists the devices of this type.
@@ -31,23 +31,24 @@ pub(super) fn describe(
     answers: &HashMap<PodId, PodResult>,
 ) -> FitReport {
     let mut counts: HashMap<PoolId, usize> = HashMap::new();
-    let fresh: Vec<Named<'_>> = scheduler.fresh.iter().map(|node| name(cluster, node, &mut counts)).collect();
+    let fresh: Vec<NamedNode<'_>> =
+        scheduler.new_nodes.iter().map(|node| name_new_node(cluster, node, &mut counts)).collect();
     let grants: HashMap<PodId, &Grant> = scheduler.grants().iter().map(|(pod, grant)| (*pod, grant)).collect();
-    let mut unpredictable = of_daemons(cluster, scheduler, &fresh, answers);
-    let asked = queue.iter().filter(|pod| cluster.pods[**pod].asked == FitTarget::Yes);
+    let mut unpredictable = unpredictable_daemons(cluster, scheduler, &fresh, answers);
+    let asked = queue.iter().filter(|pod| cluster.pods[**pod].fit_target == FitTarget::Yes);
     let pods = asked.filter_map(|number| {
         let (answer, pod) = (answers.get(number)?, cluster.pod_name(*number));
-        let on = answer.seat.map(|seat| match seat {
+        let on = answer.placement.map(|seat| match seat {
             Placement::Node(node) => cluster.node_name(node).to_owned(),
-            Placement::Fresh(node) => fresh[node].told.name.clone(),
+            Placement::NewNode(node) => fresh[node].told.name.clone(),
         });
         let mut because = answer.node_refusals.to_vec();
         for (pool, off) in &*answer.pool_refusals {
             let pool = cluster.pool_name(*pool);
             let (reason, message) = match off {
-                PoolRefusal::Sure(why) => (why.reason, why.message.clone()),
+                PoolRefusal::Certain(why) => (why.reason, why.message.clone()),
                 PoolRefusal::Unpredictable(uncertainty) => {
-                    unpredictable.insert(words::unpredictable(&cluster.names, pod.clone(), Some(pool), uncertainty));
+                    unpredictable.insert(output::unpredictable(&cluster.names, pod.clone(), Some(pool), uncertainty));
                     (Reason::Devices, format!("cannot be predicted: {}", uncertainty.why.message))
                 }
             };
@@ -55,8 +56,8 @@ pub(super) fn describe(
         }
         let bound = cluster.pods[*number].node.is_some();
         let devices = match grants.get(number) {
-            Some(grant) => granted(cluster, *number, grant, &fresh, answers),
-            None if bound => held(cluster, *number),
+            Some(grant) => granted_devices(cluster, *number, grant, &fresh, answers),
+            None if bound => bound_pod_devices(cluster, *number),
             None => Vec::new(),
         };
         let (because, pending_because) = if on.is_some() { (Vec::new(), because) } else { (because, Vec::new()) };
@@ -65,18 +66,18 @@ pub(super) fn describe(
     let pods: Vec<PodFit> = pods.collect();
     FitReport {
         pods,
-        fresh_nodes: by_pool(fresh),
+        fresh_nodes: group_by_pool(fresh),
         unpredictable: unpredictable.into_iter().collect(),
-        unread: unread::unread(cluster, Needs::Fit),
+        unread: unread::unread(cluster, QueryKind::Fit),
     }
 }
 
-fn name<'a>(cluster: &'a Cluster, node: &'a NewNode, counts: &mut HashMap<PoolId, usize>) -> Named<'a> {
+fn name_new_node<'a>(cluster: &'a Cluster, node: &'a NewNode, counts: &mut HashMap<PoolId, usize>) -> NamedNode<'a> {
     let number = cluster.offers.templates[node.template as usize].pool;
     let (pool, count) = (cluster.pool_name(number), counts.entry(number).or_default());
     *count += 1;
     let mut types: Vec<u32> = node.types.iter().map(|(number, _)| *number).collect();
-    price::by_price(cluster, &node.requirements, &mut types);
+    price::sort_by_price(cluster, &node.requirements, &mut types);
     let mut zones = BTreeSet::new();
     let mut instance_types: Vec<String> = Vec::new();
     for one in types.iter().map(|number| &cluster.offers.types[*number as usize]) {
@@ -84,20 +85,21 @@ fn name<'a>(cluster: &'a Cluster, node: &'a NewNode, counts: &mut HashMap<PoolId
         let Some(key) = cluster.names.find(ZONE) else { continue };
         let of_offers = one.offers_for(cluster, &node.requirements).map(|offer| offer.requirements.get(key));
         let possible = of_offers.filter_map(|zones| zones.or(one.requirements.get(key))).flat_map(Requirement::values);
-        let allowed = node.requirements.of(key);
+        let allowed = node.requirements.get_or_exists(key);
         zones.extend(
-            possible.filter(|zone| allowed.has(&cluster.names, **zone)).map(|zone| cluster.text(*zone).to_owned()),
+            possible.filter(|zone| allowed.allows(&cluster.names, **zone)).map(|zone| cluster.text(*zone).to_owned()),
         );
     }
     // A node group has one type per zone. The type has no name if the nodes have no instance type label.
     instance_types.dedup();
     instance_types.retain(|name| !name.is_empty());
     let kind = node.types.iter().copied().find(|(number, _)| Some(number) == types.first());
-    let told = FreshNode { name: words::fresh_name(pool, *count), zones: zones.into_iter().collect(), instance_types };
-    Named { node, pool, kind, told }
+    let told =
+        FreshNode { name: output::new_node_name(pool, *count), zones: zones.into_iter().collect(), instance_types };
+    NamedNode { node, pool, kind, told }
 }
 
-fn by_pool(fresh: Vec<Named<'_>>) -> Vec<FreshNodes> {
+fn group_by_pool(fresh: Vec<NamedNode<'_>>) -> Vec<FreshNodes> {
     let mut pools: BTreeMap<&str, Vec<FreshNode>> = BTreeMap::new();
     for named in fresh {
         pools.entry(named.pool).or_default().push(named.told);
@@ -118,29 +120,29 @@ fn by_pool(fresh: Vec<Named<'_>>) -> Vec<FreshNodes> {
 
 /// Collects what cannot be predicted about the DaemonSet pods and devices of new nodes. It covers the nodes that are
 /// launched, and the pools that lack devices for a pod.
-fn of_daemons(
+fn unpredictable_daemons(
     cluster: &Cluster,
     scheduler: &Scheduler<'_>,
-    fresh: &[Named<'_>],
+    fresh: &[NamedNode<'_>],
     answers: &HashMap<PodId, PodResult>,
 ) -> BTreeSet<Unpredictable> {
     let mut carried: BTreeSet<(u32, u32)> =
         fresh.iter().filter_map(|named| Some((named.node.template, named.kind?.1))).collect();
-    let lacks_devices = |off: &PoolRefusal| !matches!(off, PoolRefusal::Sure(why) if why.reason != Reason::Devices);
+    let lacks_devices = |off: &PoolRefusal| !matches!(off, PoolRefusal::Certain(why) if why.reason != Reason::Devices);
     let pool_refusals = answers.values().flat_map(|answer| &*answer.pool_refusals);
     let lacking: BTreeSet<PoolId> =
         pool_refusals.filter(|(_, off)| lacks_devices(off)).map(|(pool, _)| *pool).collect();
     for (number, template) in
         (0..).zip(&cluster.offers.templates).filter(|(_, template)| lacking.contains(&template.pool))
     {
-        let has_devices = |(_, carried): &&(u32, u32)| !template.carried[*carried as usize].machine.slices.is_empty();
+        let has_devices = |(_, carried): &&(u32, u32)| !template.overheads[*carried as usize].machine.slices.is_empty();
         carried.extend(template.types.iter().filter(has_devices).map(|(_, carried)| (number, *carried)));
     }
     let pool = |template: u32| cluster.pool_name(cluster.offers.templates[template as usize].pool);
     let mut all = BTreeSet::new();
     for (template, number) in carried {
-        let carried = &cluster.offers.templates[template as usize].carried[number as usize];
-        all.extend(words::all_unpredictable(&cluster.names, Some(pool(template)), carried));
+        let carried = &cluster.offers.templates[template as usize].overheads[number as usize];
+        all.extend(output::all_unpredictable(&cluster.names, Some(pool(template)), carried));
     }
     all.extend(scheduler.unreserved.iter().map(|(template, daemon, claim)| Unpredictable {
         pod: Some(daemon.full_name(&cluster.names)),
@@ -148,7 +150,7 @@ fn of_daemons(
         node_pool: Some(pool(*template).to_owned()),
         reason: Reason::SharedClaim,
         message: format!(
-            "claim {}: the limit of {MOST_RESERVATIONS} reservations is too low for one pod on each new node",
+            "claim {}: the limit of {MAX_RESERVATIONS} reservations is too low for one pod on each new node",
             cluster.text(*claim)
         ),
     }));
@@ -156,20 +158,20 @@ fn of_daemons(
 }
 
 /// Returns the devices that the simulation allocated to a pod.
-fn granted(
+fn granted_devices(
     cluster: &Cluster,
     pod: PodId,
     grant: &Grant,
-    fresh: &[Named<'_>],
+    fresh: &[NamedNode<'_>],
     answers: &HashMap<PodId, PodResult>,
 ) -> Vec<AllocatedDevice> {
-    let claims = cluster.pods[pod].devices.iter().flat_map(|number| &cluster.devices.of_pods[*number as usize].all);
+    let claims = cluster.pods[pod].devices.iter().flat_map(|number| &cluster.devices.pod_claims[*number as usize].all);
     let of_claims = claims.zip(grant).filter_map(|(claim, held)| match &held.as_ref()?.devices {
-        HeldDevices::Live(allocation) => Some(allocated(cluster, claim.name, allocation, None)),
-        HeldDevices::Fresh { pod, place } => {
-            let Placement::Fresh(node) = answers.get(pod)?.seat? else { return None };
-            let Named { node, kind, told, .. } = &fresh[node];
-            let on = (&*node.carried(cluster, (*kind)?).machine, &*told.name);
+        AllocatedDevices::Live(allocation) => Some(allocated(cluster, claim.name, allocation, None)),
+        AllocatedDevices::OnNewNode { pod, place } => {
+            let Placement::NewNode(node) = answers.get(pod)?.placement? else { return None };
+            let NamedNode { node, kind, told, .. } = &fresh[node];
+            let on = (&*node.daemon_overhead(cluster, (*kind)?).machine, &*told.name);
             Some(allocated(cluster, claim.name, node.allocation((*kind)?, *pod, *place)?, Some(on)))
         }
     });
@@ -177,12 +179,12 @@ fn granted(
 }
 
 /// Returns the devices that are allocated to a bound pod.
-fn held(cluster: &Cluster, pod: PodId) -> Vec<AllocatedDevice> {
+fn bound_pod_devices(cluster: &Cluster, pod: PodId) -> Vec<AllocatedDevice> {
     let (pod, devices) = (&cluster.pods[pod], &cluster.devices);
-    let of_claims = pod.holds.iter().filter_map(|number| {
+    let of_claims = pod.reserved_claims.iter().filter_map(|number| {
         let name = devices.claim_names[*number as usize];
         let named = pod.claim_names.iter().find(|named| named.claim == name && named.name.is_some());
-        let HeldDevices::Live(allocation) = &devices.claims[*number as usize].held.as_ref()?.devices else {
+        let AllocatedDevices::Live(allocation) = &devices.claims[*number as usize].held.as_ref()?.devices else {
             return None;
         };
         Some(allocated(cluster, named.map_or(name, |named| named.name), allocation, None))

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::fresh::words::{AllocatedDevice, Unpredictable};
+use crate::fresh::output::{AllocatedDevice, Unpredictable};
 use crate::reason::Because;
 use crate::unread::Unread;
 

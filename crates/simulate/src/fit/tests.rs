@@ -39,17 +39,17 @@ fn manifest(name: &str, spec: &Value) -> Pod {
     serde_json::from_value(json!({"metadata": {"name": name, "namespace": "shop"}, "spec": spec})).unwrap()
 }
 
-fn asking(pods: Vec<Pod>) -> FitQuery {
+fn manifest_query(pods: Vec<Pod>) -> FitQuery {
     FitQuery { pods, has_manifests: true, ..FitQuery::default() }
 }
 
-fn away_from(app: &str, kind: &str, key: &str) -> Value {
+fn required_affinity(app: &str, kind: &str, key: &str) -> Value {
     let term = json!({"topologyKey": key, "labelSelector": {"matchLabels": {"app": app}}});
     spec(json!({"affinity": {kind: {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}}))
 }
 
 #[test]
-fn pods_are_taken_by_priority_then_by_age_then_by_name() {
+fn pods_are_ordered_by_priority_age_and_name() {
     let scene = fixed(&["a"])
         .pending("young", 2, "2", &json!({}))
         .pending("old", 1, "1", &json!({"metadata": {"creationTimestamp": "2026-01-01T00:00:00Z"}}))
@@ -61,7 +61,7 @@ fn pods_are_taken_by_priority_then_by_age_then_by_name() {
 }
 
 #[test]
-fn each_node_counts_once_for_the_first_plugin_that_refuses_and_the_commonest_reason_comes_first() {
+fn nodes_count_under_first_failing_plugin_most_common_first() {
     let tainted = spec(json!({"taints": [{"key": "team", "value": "x", "effect": "NoSchedule"}]}));
     let scene = fixed(&["cordoned", "full-1", "full-2", "tainted"])
         .change("cordoned", &spec(json!({"unschedulable": true})))
@@ -78,7 +78,7 @@ fn each_node_counts_once_for_the_first_plugin_that_refuses_and_the_commonest_rea
 }
 
 #[test]
-fn a_pod_that_can_be_nowhere_yet_says_for_what_it_waits_and_takes_no_room() {
+fn blocked_pod_reports_reason_and_uses_no_capacity() {
     let table = [
         (json!({"schedulingGates": [{"name": "kueue"}]}), "SchedulingGates"),
         (json!({"resourceClaims": [{"name": "gpu", "resourceClaimName": "gone"}]}), "ClaimNotFound"),
@@ -94,28 +94,29 @@ fn a_pod_that_can_be_nowhere_yet_says_for_what_it_waits_and_takes_no_room() {
 }
 
 #[test]
-fn a_named_pod_is_asked_alone_and_one_that_is_bound_is_where_it_is() {
+fn named_pod_is_checked_alone_and_bound_pod_keeps_its_node() {
     let scene = fixed(&["a"]).pod("db-0", "a", "1", &json!({})).pending("web", 2, "3", &json!({}));
     let named = |name: &str| FitQuery { named: vec![("shop".into(), name.into())], ..FitQuery::default() };
     assert_eq!(places(&scene.fit()), ["a", "-"]);
-    assert_eq!(places(&scene.ask(named("web-2"))), ["a"]);
-    let bound = scene.ask(named("db-0"));
+    assert_eq!(places(&scene.fit_query(named("web-2"))), ["a"]);
+    let bound = scene.fit_query(named("db-0"));
     assert!(bound.pods[0].bound && places(&bound) == ["a"]);
     let unknown = fit(scene.builder(), now(), Options::default(), named("web-3")).unwrap_err();
     assert!(unknown.0.contains("shop/web-3"), "{unknown}");
 }
 
 #[test]
-fn a_pod_of_a_manifest_leaves_its_namesake_where_it_is_and_replicas_are_counted_as_numbers() {
+fn manifest_pods_add_to_live_pods_and_sort_numerically() {
     let scene = fixed(&["a"]).pod("web-1", "a", "3", &json!({}));
     let small = json!({"containers": [{"name": "main", "resources": {"requests": {"cpu": "100m"}}}]});
-    let report = scene.ask(asking((1..=11).map(|number| manifest(&format!("web-{number}"), &small)).collect()));
+    let report =
+        scene.fit_query(manifest_query((1..=11).map(|number| manifest(&format!("web-{number}"), &small)).collect()));
     let unplaced: Vec<&str> = report.pods.iter().filter(|pod| !pod.fits).map(|pod| &*pod.pod).collect();
     assert_eq!(unplaced, ["shop/web-11"]);
 }
 
 #[test]
-fn a_pod_of_a_manifest_takes_what_admission_gives_it() {
+fn manifest_pod_gets_admission_defaults() {
     let range = |item: Value| json!({"kind": "LimitRange", "metadata": {"name": "r", "namespace": "shop"}, "spec": {"limits": [item]}});
     let class = json!({"kind": "RuntimeClass", "metadata": {"name": "kata"}, "overhead": {"podFixed": {"cpu": "5"}}});
     let bare = json!({"containers": [{"name": "main"}]});
@@ -139,21 +140,23 @@ fn a_pod_of_a_manifest_takes_what_admission_gives_it() {
         (class, json!({"nodeName": "a"}), true),
     ];
     for (object, spec, fits) in table {
-        let report = fixed(&["a"]).with(object.clone()).ask(asking(vec![manifest("web-1", &spec)]));
+        let report = fixed(&["a"]).with(object.clone()).fit_query(manifest_query(vec![manifest("web-1", &spec)]));
         assert_eq!(report.pods[0].fits, fits, "{spec} with {object}");
     }
 }
 
 #[test]
-fn the_priority_of_a_manifest_is_that_of_its_class() {
+fn manifest_priority_comes_from_priority_class() {
     let scene = fixed(&["a"]).with(json!({"kind": "PriorityClass", "metadata": {"name": "high"}, "value": 10}));
-    let report =
-        scene.ask(asking(vec![manifest("a-1", &json!({})), manifest("b-1", &json!({"priorityClassName": "high"}))]));
+    let report = scene.fit_query(manifest_query(vec![
+        manifest("a-1", &json!({})),
+        manifest("b-1", &json!({"priorityClassName": "high"})),
+    ]));
     assert_eq!(report.pods[0].pod, "shop/b-1");
 }
 
 #[test]
-fn a_daemon_set_pod_that_is_missing_or_pending_has_its_room_kept_once_and_only_where_it_fits() {
+fn missing_or_pending_daemon_pod_is_reserved_once_if_it_fits() {
     let its_node = json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["a"]}]});
     let pinned = spec(json!({"nodeName": "", "affinity": {"nodeAffinity":
         {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [its_node]}}}}));
@@ -165,7 +168,7 @@ fn a_daemon_set_pod_that_is_missing_or_pending_has_its_room_kept_once_and_only_w
 }
 
 #[test]
-fn a_daemon_set_of_a_manifest_has_a_pod_for_each_node_that_it_wants_in_place_of_its_old_one() {
+fn manifest_daemon_set_replaces_its_pod_on_each_eligible_node() {
     let scene = fixed(&["a", "b", "c"])
         .change("c", &spec(json!({"taints": [{"key": "team", "effect": "NoSchedule"}]})))
         .daemon_set("agent", "2", &json!({}))
@@ -173,13 +176,13 @@ fn a_daemon_set_of_a_manifest_has_a_pod_for_each_node_that_it_wants_in_place_of_
         .pod("web-1", "b", "2", &json!({}));
     let larger = Scene::default().daemon_set("agent", "3", &json!({})).objects.remove(0);
     let daemon_sets = vec![serde_json::from_value(larger).unwrap()];
-    let report = scene.ask(FitQuery { daemon_sets, ..asking(Vec::new()) });
+    let report = scene.fit_query(FitQuery { daemon_sets, ..manifest_query(Vec::new()) });
     assert_eq!(places(&report), ["a", "-"]);
     assert_eq!(because(&report), ["Taints 1", "NodeAffinity 1", "Resources 1"]);
 }
 
 #[test]
-fn on_nodes_that_exist_a_wish_is_heeded_where_it_can_be_and_keeps_no_pod_off() {
+fn preferred_affinity_is_best_effort_on_existing_nodes() {
     let wish =
         |key: &str, value: &str| json!({"matchExpressions": [{"key": key, "operator": "In", "values": [value]}]});
     let affinity = |wished: &str| {
@@ -194,22 +197,22 @@ fn on_nodes_that_exist_a_wish_is_heeded_where_it_can_be_and_keeps_no_pod_off() {
 }
 
 #[test]
-fn a_pod_that_waits_for_a_later_one_is_tried_again() {
+fn pod_with_affinity_to_later_pod_is_retried() {
     let scene = fixed(&["a"])
-        .pending("app", 1, "1", &away_from("cache", "podAffinity", "kubernetes.io/hostname"))
+        .pending("app", 1, "1", &required_affinity("cache", "podAffinity", "kubernetes.io/hostname"))
         .pending("cache", 1, "1", &json!({}));
     assert_eq!(places(&scene.fit()), ["a", "a"]);
 }
 
 #[test]
-fn a_node_that_is_too_full_of_one_resource_takes_a_pod_that_asks_for_others() {
+fn overcommitted_node_accepts_pod_requesting_other_resources() {
     let memory = spec(json!({"containers": [{"name": "main", "resources": {"requests": {"memory": "1Gi"}}}]}));
     let scene = fixed(&["a"]).pod("large-1", "a", "5", &json!({})).pending("web", 1, "0", &memory);
     assert_eq!(places(&scene.fit()), ["a"]);
 }
 
 #[test]
-fn a_cordon_keeps_off_only_who_does_not_tolerate_it() {
+fn cordon_rejects_only_pods_without_toleration() {
     let scene = fixed(&["a"]).change("a", &spec(json!({"unschedulable": true})));
     let tolerant = spec(json!({"tolerations": [{"operator": "Exists"}]}));
     assert_eq!(because(&scene.clone().pending("web", 1, "5", &tolerant).fit()), ["Resources 1"]);
@@ -217,14 +220,14 @@ fn a_cordon_keeps_off_only_who_does_not_tolerate_it() {
 }
 
 #[test]
-fn a_new_volume_claim_gets_the_default_class_and_says_nothing_of_what_was_read() {
+fn manifest_pvc_gets_default_class_and_kind_remains_unread() {
     let class = json!({"kind": "StorageClass", "provisioner": "disk.example.com", "volumeBindingMode": "Immediate",
         "metadata": {"name": "standard", "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}}});
     let mut builder = fixed(&["a"]).with(class).builder();
     let claim = json!({"kind": "PersistentVolumeClaim", "metadata": {"name": "data", "namespace": "shop"}});
-    builder.take_new(crate::testing::object_of(&claim));
+    builder.add_new_object(crate::testing::object_of(&claim));
     let pod = manifest("db-1", &json!({"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]}));
-    let report = fit(builder, now(), Options::default(), asking(vec![pod])).unwrap();
+    let report = fit(builder, now(), Options::default(), manifest_query(vec![pod])).unwrap();
     assert_eq!(places(&report), ["a"]);
     assert!(report.unread.iter().any(|unread| unread.kind == "PersistentVolumeClaim"));
 }

@@ -27,7 +27,7 @@ impl InstanceType {
     }
 
     /// Replaces the offerings, and restricts the type to their zones and capacity types.
-    pub(crate) fn offer(&mut self, offerings: &[((&str, &str), ReportedOffering)]) {
+    pub(crate) fn set_offerings(&mut self, offerings: &[((&str, &str), ReportedOffering)]) {
         self.requirements.retain(|one| one.key != ZONE && one.key != CAPACITY_TYPE);
         self.requirements.push(Requirement::one_of(ZONE, offerings.iter().map(|((zone, _), _)| *zone)));
         self.requirements.push(Requirement::one_of(CAPACITY_TYPE, offerings.iter().map(|((_, paid), _)| *paid)));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::new_node::satisfies_min_values;
 use super::unpredictable::UncertaintyCheck;
-use super::{NewNode, Refusal};
+use super::{NewNode, NewNodeError};
 use crate::cluster::Cluster;
 use crate::cluster::claims::{ClaimState, PodClaims, Unallocated};
 use crate::cluster::machine::{Machine, Origin};
@@ -30,13 +30,13 @@ pub(crate) struct ClaimingPod<'a> {
 
 impl NewNode {
     /// Allocates the pod's devices, and narrows the node to the instance types that can provide them.
-    pub(crate) fn with_claims(mut self, cluster: &Cluster, claiming: ClaimingPod<'_>) -> Result<Self, Refusal> {
+    pub(crate) fn with_claims(mut self, cluster: &Cluster, claiming: ClaimingPod<'_>) -> Result<Self, NewNodeError> {
         let mut given = Vec::new();
-        for kind in self.kinds() {
+        for kind in self.representative_types() {
             if let (unallocated, Ok(allocations)) = self.allocate(cluster, claiming, kind) {
-                let carried = self.carried(cluster, kind);
+                let carried = self.daemon_overhead(cluster, kind);
                 let mut all = self
-                    .given(kind.1)
+                    .granted_devices(kind.1)
                     .cloned()
                     .unwrap_or_else(|| GrantedDevices { usage: carried.usage.clone(), allocations: Vec::new() });
                 for (place, allocation) in unallocated.places.into_iter().zip(allocations) {
@@ -50,31 +50,33 @@ impl NewNode {
         self.types.retain(|(_, carried)| self.devices.iter().any(|(other, _)| other == carried));
         let types = self.types.iter().map(|(number, _)| *number);
         if self.types.is_empty() || !satisfies_min_values(cluster, &self.requirements, &types) {
-            return Err(Refusal::Devices);
+            return Err(NewNodeError::Devices);
         }
         Ok(self)
     }
 
     /// Returns whether any of the node's instance types can provide the pod's devices.
     pub(crate) fn has_devices(&self, cluster: &Cluster, claiming: ClaimingPod<'_>) -> bool {
-        self.kinds().into_iter().any(|kind| self.allocate(cluster, claiming, kind).1.is_ok())
+        self.representative_types().into_iter().any(|kind| self.allocate(cluster, claiming, kind).1.is_ok())
     }
 
     /// Explains why no instance type can provide the pod's devices. Returns an error if the result is uncertain, and
     /// otherwise describes what the machine with the most devices lacks.
     pub(crate) fn why_no_devices(&self, cluster: &Cluster, claiming: ClaimingPod<'_>) -> Result<String, Uncertainty> {
         let (names, devices) = (&cluster.names, &cluster.devices);
-        let mut kinds = self.kinds();
-        kinds.sort_by_key(|kind| std::cmp::Reverse(self.carried(cluster, *kind).machine.inventory.devices().count()));
+        let mut kinds = self.representative_types();
+        kinds.sort_by_key(|kind| {
+            std::cmp::Reverse(self.daemon_overhead(cluster, *kind).machine.inventory.devices().count())
+        });
         // If the devices of some types are known, ignore the other types, which the pool has never needed.
-        let is_known = |kind: &(u32, u32)| self.carried(cluster, *kind).machine.origin != Origin::Unknown;
+        let is_known = |kind: &(u32, u32)| self.daemon_overhead(cluster, *kind).machine.origin != Origin::Unknown;
         if kinds.iter().any(is_known) {
             kinds.retain(is_known);
         }
         let mut first = None;
         for kind in kinds {
             let (unallocated, Err(refusal)) = self.allocate(cluster, claiming, kind) else { continue };
-            let machine = &*self.carried(cluster, kind).machine;
+            let machine = &*self.daemon_overhead(cluster, kind).machine;
             if let Some(uncertainty) =
                 (UncertaintyCheck { names, devices, machine }).uncertainty(claiming.claims, &unallocated, refusal)
             {
@@ -90,29 +92,29 @@ impl NewNode {
 
     /// Returns the devices allocated to a pod's claim if the node has this instance type.
     pub(crate) fn allocation(&self, (_, carried): (u32, u32), pod: PodId, place: usize) -> Option<&Allocation> {
-        let mut all = self.given(carried)?.allocations.iter();
+        let mut all = self.granted_devices(carried)?.allocations.iter();
         all.find(|(one, other, _)| (*one, *other) == (pod, place)).map(|(_, _, allocation)| &**allocation)
     }
 
     /// Returns the node's DaemonSet overhead if it has this instance type.
-    pub(crate) fn carried<'a>(&self, cluster: &'a Cluster, (_, carried): (u32, u32)) -> &'a DaemonOverhead {
-        &cluster.offers.templates[self.template as usize].carried[carried as usize]
+    pub(crate) fn daemon_overhead<'a>(&self, cluster: &'a Cluster, (_, carried): (u32, u32)) -> &'a DaemonOverhead {
+        &cluster.offers.templates[self.template as usize].overheads[carried as usize]
     }
 
     /// Returns one instance type for each distinct DaemonSet overhead.
-    fn kinds(&self) -> Vec<(u32, u32)> {
+    fn representative_types(&self) -> Vec<(u32, u32)> {
         let mut kinds = self.types.clone();
         kinds.sort_by_key(|(_, carried)| *carried);
         kinds.dedup_by_key(|(_, carried)| *carried);
         kinds
     }
 
-    fn given(&self, carried: u32) -> Option<&GrantedDevices> {
+    fn granted_devices(&self, carried: u32) -> Option<&GrantedDevices> {
         self.devices.iter().find(|(other, _)| *other == carried).map(|(_, given)| &**given)
     }
 
     fn usage<'a>(&'a self, cluster: &'a Cluster, kind: (u32, u32)) -> &'a Usage {
-        self.given(kind.1).map_or(&self.carried(cluster, kind).usage, |given| &given.usage)
+        self.granted_devices(kind.1).map_or(&self.daemon_overhead(cluster, kind).usage, |given| &given.usage)
     }
 
     fn allocate(
@@ -120,11 +122,11 @@ impl NewNode {
         cluster: &Cluster,
         claiming: ClaimingPod<'_>,
         kind: (u32, u32),
-    ) -> (Unallocated, Result<Vec<Allocation>, devices::Refusal>) {
+    ) -> (Unallocated, Result<Vec<Allocation>, devices::AllocationError>) {
         let mut unallocated = Unallocated::default();
         let allocatable = &cluster.offers.types[kind.0 as usize].allocatable;
         unallocated.collect(claiming.claims, claiming.states, allocatable);
-        let (inventory, usage) = (&self.carried(cluster, kind).machine.inventory, self.usage(cluster, kind));
+        let (inventory, usage) = (&self.daemon_overhead(cluster, kind).machine.inventory, self.usage(cluster, kind));
         let found = inventory.allocate(&cluster.devices.catalog, usage, Machine::NODE, &unallocated.specs);
         (unallocated, found)
     }

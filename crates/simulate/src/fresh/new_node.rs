@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::new_claims::GrantedDevices;
 use crate::cluster::expression::Expression;
-use crate::cluster::offers::Type;
+use crate::cluster::offers::OfferedType;
 use crate::cluster::requirement::{Requirement, Requirements};
 use crate::cluster::shape::{HostPort, Shape};
 use crate::cluster::{Cluster, Resource};
@@ -39,13 +39,13 @@ pub(crate) struct NewNode {
 
 /// The amount of a pool's limits that its new nodes use.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Launched {
+pub(crate) struct LimitUsage {
     pub(crate) nodes: i64,
     /// Indexed by resource. Empty if no node was launched.
     capacity: Vec<i64>,
 }
 
-impl Launched {
+impl LimitUsage {
     /// Adds a node. Like Karpenter, assumes its largest possible instance type (`scheduler.go`, `subtractMax`).
     pub(crate) fn add(&mut self, cluster: &Cluster, node: &NewNode) {
         self.nodes += 1;
@@ -59,7 +59,7 @@ impl Launched {
 
 /// The reason why a pod cannot be scheduled on a new node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Refusal {
+pub(crate) enum NewNodeError {
     /// The pod does not tolerate one of the pool's taints.
     Taints,
     /// The pod's node selector or node affinity does not match.
@@ -94,18 +94,18 @@ pub(crate) struct PodRequirements<'a> {
 
 impl NewNode {
     /// Creates a pool's next node within the pool's limits. The `removed` nodes do not count toward the limits.
-    pub(crate) fn open(
+    pub(crate) fn within_limits(
         cluster: &Cluster,
         template: u32,
         removed: &[NodeId],
-        launched: &Launched,
+        launched: &LimitUsage,
         name: Name,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, NewNodeError> {
         let of = &cluster.offers.templates[template as usize];
         let its: Vec<NodeId> =
             removed.iter().copied().filter(|node| cluster.nodes[*node].pool == Some(of.pool)).collect();
         if of.nodes_left.is_some_and(|left| left + its.len() as i64 <= launched.nodes) {
-            return Err(Refusal::PoolLimits);
+            return Err(NewNodeError::PoolLimits);
         }
         let left: Vec<(Resource, i64)> = of
             .limits
@@ -122,7 +122,7 @@ impl NewNode {
         };
         let types: Vec<(u32, u32)> = of.types.iter().filter(is_within).copied().collect();
         if types.is_empty() {
-            return Err(Refusal::PoolLimits);
+            return Err(NewNodeError::PoolLimits);
         }
         Ok(Self::of_types(cluster, template, types, name))
     }
@@ -135,7 +135,7 @@ impl NewNode {
     fn of_types(cluster: &Cluster, template: u32, types: Vec<(u32, u32)>, name: Name) -> Self {
         let of = &cluster.offers.templates[template as usize];
         let mut requirements = of.requirements.clone();
-        for key in cluster.host.iter().chain(&of.named_by) {
+        for key in cluster.host.iter().chain(&of.node_name_labels) {
             requirements.add(&cluster.names, *key, &Requirement::one_of(vec![name]));
         }
         let requests = vec![0; cluster.resources.len()];
@@ -145,20 +145,22 @@ impl NewNode {
     /// Narrows the node's labels to match a term. Returns `None` if they cannot match.
     pub(crate) fn matching(&self, cluster: &Cluster, term: &[Expression]) -> Option<Self> {
         let (names, asked) = (&cluster.names, cluster.offers.requirements(&cluster.names, term));
-        if !self.requirements.allow(names, &asked, |key| cluster.offers.well_known.contains(&key)) {
+        if !self.requirements.is_compatible(names, &asked, |key| cluster.offers.well_known.contains(&key)) {
             return None;
         }
         let mut node = self.clone();
         node.requirements.add_all(names, &asked);
-        node.types.retain(|(number, _)| cluster.offers.types[*number as usize].can_have(cluster, &node.requirements));
+        node.types
+            .retain(|(number, _)| cluster.offers.types[*number as usize].is_offered_for(cluster, &node.requirements));
         (!node.types.is_empty()).then_some(node)
     }
 
     /// Returns the maximum remaining amount of each resource across the node's instance types.
-    pub(crate) fn most_left(&self, cluster: &Cluster) -> Vec<i64> {
+    pub(crate) fn max_remaining(&self, cluster: &Cluster) -> Vec<i64> {
         let mut most = vec![0; self.requests.len()];
         for kind in &self.types {
-            let (has, carried) = (&cluster.offers.types[kind.0 as usize].allocatable, self.carried(cluster, *kind));
+            let (has, carried) =
+                (&cluster.offers.types[kind.0 as usize].allocatable, self.daemon_overhead(cluster, *kind));
             for (resource, most) in most.iter_mut().enumerate() {
                 *most = (*most).max(has[resource].saturating_sub(carried.requests[resource]) - self.requests[resource]);
             }
@@ -167,12 +169,12 @@ impl NewNode {
     }
 
     /// Returns the node with one more pod. `narrow` restricts the labels to satisfy the pod's topology constraints.
-    pub(crate) fn with(
+    pub(crate) fn with_pod(
         &self,
         cluster: &Cluster,
         asked: &PodRequirements<'_>,
         narrow: impl Fn(&Requirements) -> Option<Requirements>,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, NewNodeError> {
         let names = &cluster.names;
         let template = &cluster.offers.templates[self.template as usize];
         let tolerations = &asked.shape.tolerations;
@@ -180,23 +182,23 @@ impl NewNode {
             (asked.tolerates_prefer_no_schedule && taint.is_preference(names)) || taint.is_tolerated(names, tolerations)
         };
         if !template.taints.iter().all(tolerates) {
-            return Err(Refusal::Taints);
+            return Err(NewNodeError::Taints);
         }
         let is_known = |key| cluster.offers.well_known.contains(&key);
-        if !self.requirements.allow(names, asked.requirements, is_known) {
-            return Err(Refusal::NodeAffinity);
+        if !self.requirements.is_compatible(names, asked.requirements, is_known) {
+            return Err(NewNodeError::NodeAffinity);
         }
         let mut base = self.requirements.clone();
         base.add_all(names, asked.requirements);
-        let mut refusal = Refusal::VolumeAffinity;
-        for volumes in alternatives(cluster, asked) {
-            if !base.allow(names, &volumes, is_known) {
+        let mut refusal = NewNodeError::VolumeAffinity;
+        for volumes in volume_alternatives(cluster, asked) {
+            if !base.is_compatible(names, &volumes, is_known) {
                 continue;
             }
             let mut requirements = base.clone();
             requirements.add_all(names, &volumes);
             let Some(narrowed) = narrow(&requirements) else {
-                refusal = Refusal::Topology;
+                refusal = NewNodeError::Topology;
                 continue;
             };
             match self.narrowed(cluster, asked.shape, narrowed) {
@@ -207,7 +209,7 @@ impl NewNode {
         Err(refusal)
     }
 
-    fn narrowed(&self, cluster: &Cluster, shape: &Shape, requirements: Requirements) -> Result<Self, Refusal> {
+    fn narrowed(&self, cluster: &Cluster, shape: &Shape, requirements: Requirements) -> Result<Self, NewNodeError> {
         let template = &cluster.offers.templates[self.template as usize];
         let mut requests = self.requests.clone();
         for (resource, amount) in &shape.requests {
@@ -216,29 +218,32 @@ impl NewNode {
         }
         let conflicts =
             |ports: &[HostPort]| ports.iter().any(|one| shape.ports.iter().any(|port| port.conflicts_with(one)));
-        if conflicts(&self.ports) || self.types.iter().all(|kind| conflicts(&self.carried(cluster, *kind).ports)) {
-            return Err(Refusal::HostPorts);
+        if conflicts(&self.ports)
+            || self.types.iter().all(|kind| conflicts(&self.daemon_overhead(cluster, *kind).ports))
+        {
+            return Err(NewNodeError::HostPorts);
         }
         let does = |(number, daemons): &&(u32, u32)| {
-            let (one, daemons) = (&cluster.offers.types[*number as usize], &template.carried[*daemons as usize]);
+            let (one, daemons) = (&cluster.offers.types[*number as usize], &template.overheads[*daemons as usize]);
             let mut amounts = requests.iter().zip(&daemons.requests).zip(&one.allocatable);
             amounts.all(|((asked, daemons), has)| asked.saturating_add(*daemons) <= *has)
                 && !conflicts(&daemons.ports)
-                && one.can_have(cluster, &requirements)
+                && one.is_offered_for(cluster, &requirements)
         };
         let types: Vec<(u32, u32)> = self.types.iter().filter(does).copied().collect();
         if types.is_empty() || !satisfies_min_values(cluster, &requirements, &types.iter().map(|(number, _)| *number)) {
-            return Err(Refusal::NoInstanceType);
+            return Err(NewNodeError::NoInstanceType);
         }
         let ports = self.ports.iter().chain(&shape.ports).cloned().collect();
         Ok(Self { requirements, types, requests, ports, devices: self.devices.clone(), ..*self })
     }
 }
 
-impl Type {
+impl OfferedType {
     /// Returns whether the type is compatible with the requirements and has a matching offer.
-    fn can_have(&self, cluster: &Cluster, requirements: &Requirements) -> bool {
-        self.requirements.meet(&cluster.names, requirements) && self.offers_for(cluster, requirements).next().is_some()
+    fn is_offered_for(&self, cluster: &Cluster, requirements: &Requirements) -> bool {
+        self.requirements.intersects(&cluster.names, requirements)
+            && self.offers_for(cluster, requirements).next().is_some()
     }
 }
 
@@ -254,13 +259,13 @@ pub(crate) fn satisfies_min_values(
             let of_type = cluster.offers.types[number as usize].requirements.get(key);
             of_type.map_or(&[][..], |of_type| of_type.values()).iter().copied()
         });
-        let values: BTreeSet<Name> = values.filter(|value| requirement.has(&cluster.names, *value)).collect();
+        let values: BTreeSet<Name> = values.filter(|value| requirement.allows(&cluster.names, *value)).collect();
         values.len() >= least as usize
     })
 }
 
 /// Returns every compatible combination of one node affinity term per volume.
-fn alternatives(cluster: &Cluster, asked: &PodRequirements<'_>) -> Vec<Requirements> {
+fn volume_alternatives(cluster: &Cluster, asked: &PodRequirements<'_>) -> Vec<Requirements> {
     let mut all = vec![Requirements::default()];
     for terms in asked.volumes {
         let both = all.iter().flat_map(|so_far| {
@@ -268,7 +273,7 @@ fn alternatives(cluster: &Cluster, asked: &PodRequirements<'_>) -> Vec<Requireme
                 let of_volume = cluster.offers.requirements(&cluster.names, term);
                 let mut both = so_far.clone();
                 both.add_all(&cluster.names, &of_volume);
-                so_far.meet(&cluster.names, &of_volume).then_some(both)
+                so_far.intersects(&cluster.names, &of_volume).then_some(both)
             })
         });
         all = both.collect();

@@ -4,33 +4,36 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::labels::HOSTNAME;
 
-use super::carried::{Empty, FreshNodeSpec, Predictor};
 use super::host_name;
-use super::model::{Model, is_zonal};
+use super::predictor::{EmptyNode, NewNodeSpec, Predictor};
+use super::reference_node::{ReferenceNode, is_zonal};
 use crate::cluster::expression::{Expression, Labels, value_of};
-use crate::cluster::offers::{Offer, Offers, Template, Type};
+use crate::cluster::offers::{Offer, OfferedType, Offers, Template};
 use crate::cluster::requirement::{Requirement, Requirements};
 use crate::ids::PoolId;
 use crate::names::{Name, Names};
 
 impl Predictor<'_> {
     /// Builds a node group's template and adds one type per zone to `offers`. Returns `None` if the pool has no nodes.
-    pub(super) fn of_node_group(&mut self, offers: &mut Offers, pool: PoolId) -> Option<Template> {
+    pub(super) fn node_group_template(&mut self, offers: &mut Offers, pool: PoolId) -> Option<Template> {
         let (nodes, host) = (self.nodes, self.names.intern(HOSTNAME));
         let its = || nodes.iter_enumerated().filter(|(_, node)| node.pool == Some(pool));
-        let model = Model::of_pool(self.names, nodes, pool)?;
+        let model = ReferenceNode::for_pool(self.names, nodes, pool)?;
         let node = &nodes[model.node];
         let static_pods = self.static_pods(&model);
         let machine = self.machine(Some(&model), node.instance_type);
         let unnamed = self.names.intern("");
         let names = &*self.names;
         let mut template = Template::new(pool, Requirements::default(), model.taints(names, nodes));
-        template.is_of_group = true;
+        template.is_node_group = true;
         let zones: BTreeSet<_> = its().map(|(_, node)| (node.zone.map(|zone| names.text(zone)), node.zone)).collect();
         let mut values: BTreeMap<Name, Vec<Name>> = offers.well_known.iter().map(|key| (*key, Vec::new())).collect();
         for (_, zone) in zones.into_iter().filter(|(_, zone)| zone.is_some() == node.zone.is_some()) {
-            let there =
-                Model::among(names, nodes, its().filter(|(_, node)| node.zone == zone).map(|(number, _)| number));
+            let there = ReferenceNode::select(
+                names,
+                nodes,
+                its().filter(|(_, node)| node.zone == zone).map(|(number, _)| number),
+            );
             let Some(there) = there.map(|there| &nodes[there.node]) else { continue };
             let labels = in_zone(names, &model.labels(names, nodes, host_name(0)), &there.labels);
             let mut requirements = Requirements::default();
@@ -38,16 +41,16 @@ impl Predictor<'_> {
                 requirements.add(names, *key, &Requirement::one_of(vec![*value]));
                 values.entry(*key).or_default().push(*value);
             }
-            template.named_by =
+            template.node_name_labels =
                 labels.iter().filter(|(_, value)| *value == host_name(0)).map(|(key, _)| *key).collect();
-            let likeness = FreshNodeSpec { name: host_name(0), labels, taints: template.taints.clone() };
+            let likeness = NewNodeSpec { name: host_name(0), labels, taints: template.taints.clone() };
             let matches = |names: &Names, term: &[Expression]| likeness.matches(names, term);
             let allocatable = &self.allocatable(&model);
-            let empty = Empty { allocatable, machine: machine.clone(), matches: &matches };
+            let empty = EmptyNode { allocatable, machine: machine.clone(), matches: &matches };
             let wanted = self.daemon_sets(&likeness, Some(&model));
-            template.types.push((offers.types.len() as u32, template.carried.len() as u32));
-            template.carried.push(self.carry(&empty, &static_pods, &wanted));
-            offers.types.push(Type {
+            template.types.push((offers.types.len() as u32, template.overheads.len() as u32));
+            template.overheads.push(self.place_daemons(&empty, &static_pods, &wanted));
+            offers.types.push(OfferedType {
                 name: node.instance_type.unwrap_or(unnamed),
                 requirements,
                 capacity: self.capacities[model.node].clone(),
@@ -63,7 +66,7 @@ impl Predictor<'_> {
     }
 }
 
-impl FreshNodeSpec {
+impl NewNodeSpec {
     /// Returns whether the node's labels match all expressions of a term.
     pub(crate) fn matches(&self, names: &Names, term: &[Expression]) -> bool {
         term.iter().all(|expression| expression.matches(names, value_of(&self.labels, expression.key)))

@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::carried::{Empty, FreshNodeSpec, Predictor};
-use super::model::Model;
-use crate::cluster::claims::is_by_class;
+use super::predictor::{EmptyNode, NewNodeSpec, Predictor};
+use super::reference_node::ReferenceNode;
+use crate::cluster::claims::is_class_backed;
 use crate::cluster::expression::Expression;
 use crate::cluster::machine::Machine;
-use crate::cluster::offers::{Offer, Offers, Template, Type};
+use crate::cluster::offers::{Offer, OfferedType, Offers, Template};
 use crate::cluster::overhead::{DaemonOverhead, Outcome};
 use crate::cluster::requirement::{Requirement, Requirements};
 use crate::cluster::shape::Shape;
@@ -24,51 +24,52 @@ const NODES: &str = "nodes";
 /// The key under which a pool's instance types share a DaemonSet overhead: the DaemonSets, the machine, and the resources
 /// backed by DeviceClasses. It includes the type if that is too small for all DaemonSets, or if the type's labels
 /// determine access to a shared claim.
-type CarriedKey = (Vec<bool>, *const Machine, Vec<bool>, Option<Name>);
+type OverheadKey = (Vec<bool>, *const Machine, Vec<bool>, Option<Name>);
 
 impl Predictor<'_> {
-    pub(super) fn of_node_pool(&mut self, offers: &Offers, number: PoolId, pool: &objects::NodePool) -> Template {
+    pub(super) fn node_pool_template(&mut self, offers: &Offers, number: PoolId, pool: &objects::NodePool) -> Template {
         let spec = &pool.spec.template.spec;
-        let taints = spec.taints.iter().map(|taint| Taint::of(self.names, taint)).collect();
+        let taints = spec.taints.iter().map(|taint| Taint::from_object(self.names, taint)).collect();
         let mut template = Template::new(number, self.pool_requirements(pool), taints);
         let (names, nodes) = (&*self.names, self.nodes);
         let its: Vec<NodeId> =
             nodes.iter_enumerated().filter(|(_, node)| node.pool == Some(number)).map(|(node, _)| node).collect();
-        let model = Model::among(names, nodes, its.iter().copied());
+        let model = ReferenceNode::select(names, nodes, its.iter().copied());
         let static_pods = model.map(|model| self.static_pods(&model)).unwrap_or_default();
         let mut all: Vec<DaemonOverhead> = Vec::new();
-        let mut known: HashMap<CarriedKey, u32> = HashMap::new();
+        let mut known: HashMap<OverheadKey, u32> = HashMap::new();
         for (number, one) in (0..).zip(&offers.types) {
-            if !self.can_be(offers, &template, one) {
+            if !self.allows_type(offers, &template, one) {
                 continue;
             }
             let of_type = its.iter().copied().filter(|node| nodes[*node].instance_type == Some(one.name));
-            let model = Model::among(self.names, nodes, of_type);
+            let model = ReferenceNode::select(self.names, nodes, of_type);
             let machine = self.machine(model.as_ref(), Some(one.name));
             // Assume that labels which an operator adds for a node's devices also apply to other types with that driver.
             let is_akin =
                 |node: &NodeId| self.published.has_driver_of(self.names.text(nodes[*node].name), &machine.slices);
-            let model = model.or_else(|| Model::among(self.names, nodes, its.iter().copied().filter(is_akin)));
+            let model = model.or_else(|| ReferenceNode::select(self.names, nodes, its.iter().copied().filter(is_akin)));
             let wanted = self.possible_daemon_sets(offers, &template, one, model.as_ref());
             let matches = |names: &Names, term: &[Expression]| offers.can_match(names, &template, one, term);
-            let empty = Empty { allocatable: &one.allocatable, machine, matches: &matches };
-            let by_class = self.devices.by_class.iter().map(|resource| is_by_class(&one.allocatable, *resource));
+            let empty = EmptyNode { allocatable: &one.allocatable, machine, matches: &matches };
+            let by_class =
+                self.devices.class_backed.iter().map(|resource| is_class_backed(&one.allocatable, *resource));
             let mut claims =
                 self.daemons.iter().zip(&wanted).filter_map(|(daemon, is_wanted)| daemon.claims.filter(|_| *is_wanted));
-            let shares = claims.any(|claims| self.devices.of_pods[claims as usize].shared().next().is_some());
+            let shares = claims.any(|claims| self.devices.pod_claims[claims as usize].shared().next().is_some());
             let mut key = (wanted, Arc::as_ptr(&empty.machine), by_class.collect(), shares.then_some(one.name));
             let holds = |carried: &DaemonOverhead| carried.fits_into(&one.allocatable);
             let place = known.get(&key).copied().filter(|place| holds(&all[*place as usize]));
             let place = place.unwrap_or_else(|| {
-                let carried = self.as_karpenter_counts(self.carry(&empty, &static_pods, &key.0));
+                let carried = self.include_unfit_daemons(self.place_daemons(&empty, &static_pods, &key.0));
                 key.3 = key.3.or((!holds(&carried)).then_some(one.name));
                 all.push(carried);
                 *known.entry(key).or_insert(all.len() as u32 - 1)
             });
             template.types.push((number, place));
         }
-        template.carried = all;
-        self.limit(&mut template, pool, &its);
+        template.overheads = all;
+        self.set_remaining_limits(&mut template, pool, &its);
         template
     }
 
@@ -86,14 +87,14 @@ impl Predictor<'_> {
         ];
         let labels = pool.spec.template.metadata.labels.iter().map(|(key, value)| (&**key, &**value));
         for (key, value) in labels.chain(fixed) {
-            let expression = Expression::is(self.names, key, value);
-            requirements.add(self.names, expression.key, &Requirement::of(&expression));
+            let expression = Expression::equals(self.names, key, value);
+            requirements.add(self.names, expression.key, &Requirement::from_expression(&expression));
         }
         requirements
     }
 
     /// Adds the DaemonSet pods that do not fit, because Karpenter launches no type that is too small for all DaemonSets.
-    fn as_karpenter_counts(&self, mut carried: DaemonOverhead) -> DaemonOverhead {
+    fn include_unfit_daemons(&self, mut carried: DaemonOverhead) -> DaemonOverhead {
         let lacks_room = |outcome: &Outcome| matches!(outcome, Outcome::NoRoom(why) if why.reason != Reason::Devices);
         let shapes = carried.pods.iter().filter(|(_, outcome)| lacks_room(outcome)).map(|(daemon, _)| daemon.shape);
         for shape in shapes.collect::<Vec<_>>() {
@@ -103,7 +104,7 @@ impl Predictor<'_> {
     }
 
     /// Sets the template's limits to the NodePool's limits minus the capacity of its existing nodes.
-    fn limit(&self, template: &mut Template, pool: &objects::NodePool, its: &[NodeId]) {
+    fn set_remaining_limits(&self, template: &mut Template, pool: &objects::NodePool, its: &[NodeId]) {
         let nodes = || its.iter().filter(|node| !self.nodes[**node].is_deleting);
         let resources = || self.resources.iter().map(|name| self.names.text(*name));
         for (name, limit) in &pool.spec.limits {
@@ -116,12 +117,12 @@ impl Predictor<'_> {
         }
     }
 
-    fn can_be(&self, offers: &Offers, template: &Template, one: &Type) -> bool {
+    fn allows_type(&self, offers: &Offers, template: &Template, one: &OfferedType) -> bool {
         let names = &*self.names;
         let is_allowed = |offer: &Offer| {
-            template.requirements.allow(names, &offer.requirements, |key| offers.well_known.contains(&key))
+            template.requirements.is_compatible(names, &offer.requirements, |key| offers.well_known.contains(&key))
         };
-        template.requirements.meet(names, &one.requirements) && one.offers.iter().any(is_allowed)
+        template.requirements.intersects(names, &one.requirements) && one.offers.iter().any(is_allowed)
     }
 
     /// Returns, for each DaemonSet, whether it could run on this instance type (`scheduler.go`, `isDaemonPodCompatible`).
@@ -130,8 +131,8 @@ impl Predictor<'_> {
         &self,
         offers: &Offers,
         template: &Template,
-        one: &Type,
-        model: Option<&Model>,
+        one: &OfferedType,
+        model: Option<&ReferenceNode>,
     ) -> Vec<bool> {
         let (names, nodes) = (&*self.names, self.nodes);
         let could_get = |daemon: &Shape| {
@@ -141,7 +142,7 @@ impl Predictor<'_> {
                 |term: &[Expression]| offers.can_match(names, template, one, &[&daemon.node_selector, term].concat());
             let is_placed = match daemon.required_terms.as_deref() {
                 None | Some([]) => fits(&[]),
-                Some(terms) => terms.iter().any(|term| term.allows_fresh_nodes(names) && fits(&term.expressions)),
+                Some(terms) => terms.iter().any(|term| term.allows_new_nodes(names) && fits(&term.expressions)),
             };
             template.taints.iter().all(tolerates) && is_placed
         };
@@ -151,10 +152,10 @@ impl Predictor<'_> {
             let name = super::host_name(0);
             let mut labels = model.labels(names, nodes, name);
             for (key, value) in &mut labels {
-                let of_type = one.requirements.get(*key).filter(|of_type| !of_type.has(names, *value));
+                let of_type = one.requirements.get(*key).filter(|of_type| !of_type.allows(names, *value));
                 *value = of_type.and_then(|of_type| of_type.values().first().copied()).unwrap_or(*value);
             }
-            let likeness = FreshNodeSpec { name, labels, taints: template.taints.clone() };
+            let likeness = NewNodeSpec { name, labels, taints: template.taints.clone() };
             wanted.iter_mut().zip(self.daemon_sets(&likeness, Some(model))).for_each(|(one, other)| *one |= other);
         }
         wanted

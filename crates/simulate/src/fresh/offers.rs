@@ -3,10 +3,10 @@
 use belay_core::labels::{CAPACITY_TYPE, INSTANCE_TYPE, ZONE};
 
 use super::InstanceType;
-use super::carried::Predictor;
-use crate::cluster::claims::back_by_class;
+use super::predictor::Predictor;
+use crate::cluster::claims::mark_class_backed;
 use crate::cluster::expression::Expression;
-use crate::cluster::offers::{Offer, Offers, Template, Type};
+use crate::cluster::offers::{Offer, OfferedType, Offers, Template};
 use crate::cluster::requirement::{Requirement, Requirements};
 use crate::ids::PoolId;
 use crate::names::Name;
@@ -64,17 +64,17 @@ impl Predictor<'_> {
         });
         offers.is_no_pool_ready = open.is_empty() && pools.iter().any(|pool| pool.object.is_some());
         for (number, pool) in open {
-            let template = self.of_node_pool(&offers, number, pool);
+            let template = self.node_pool_template(&offers, number, pool);
             offers.has_prefer_no_schedule_taints |= template.taints.iter().any(|taint| taint.is_preference(self.names));
             if template.types.is_empty() { &mut offers.without_types } else { &mut offers.templates }.push(template);
         }
         let mut groups: Vec<Template> =
-            groups.iter().filter_map(|pool| self.of_node_group(&mut offers, *pool)).collect();
+            groups.iter().filter_map(|pool| self.node_group_template(&mut offers, *pool)).collect();
         // To minimize waste, prefer groups without devices, then the cheapest, then the smallest.
         let waste = |template: &Template| {
             let one = template.types.first().map(|(number, _)| &offers.types[*number as usize]);
             let price = one.and_then(|one| one.offers.first()?.price).unwrap_or(f64::MAX);
-            let has_devices = template.carried.iter().any(|carried| !carried.machine.slices.is_empty());
+            let has_devices = template.overheads.iter().any(|carried| !carried.machine.slices.is_empty());
             (has_devices, price.to_bits(), one.map(|one| one.capacity.clone()))
         };
         groups.sort_by_cached_key(waste);
@@ -91,18 +91,18 @@ impl Predictor<'_> {
         let mut all = Requirements::default();
         for one in requirements {
             let expression = Expression::new(self.names, &one.key, &one.operator, &one.values);
-            let mut requirement = Requirement::of(&expression);
+            let mut requirement = Requirement::from_expression(&expression);
             requirement.min_values = one.min_values;
             all.add(self.names, expression.key, &requirement);
         }
         all
     }
 
-    fn instance_type(&mut self, one: &InstanceType) -> Type {
+    fn instance_type(&mut self, one: &InstanceType) -> OfferedType {
         let offerings = one.offerings.iter().filter(|offering| offering.is_available);
         let mut allocatable = self.amounts(one.allocatable.as_ref().unwrap_or(&one.capacity));
-        back_by_class(&mut allocatable, self.devices);
-        Type {
+        mark_class_backed(&mut allocatable, self.devices);
+        OfferedType {
             name: self.names.intern(&one.name),
             requirements: self.requirements(&one.requirements),
             capacity: self.amounts(&one.capacity),

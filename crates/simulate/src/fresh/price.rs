@@ -4,17 +4,17 @@
 use super::NewNode;
 use super::new_node::satisfies_min_values;
 use crate::cluster::Cluster;
-use crate::cluster::offers::{Offer, Type};
+use crate::cluster::offers::{Offer, OfferedType};
 use crate::cluster::requirement::{Requirement, Requirements};
 use crate::ids::NodeId;
 use crate::names::Name;
 
 /// The maximum number of instance types that Karpenter passes to the cloud provider.
-const MOST_TYPES: usize = 600;
+const MAX_INSTANCE_TYPES: usize = 600;
 
 /// The number of cheaper instance types required for single-node spot-to-spot consolidation. It prevents repeated
 /// replacement of the same node.
-const SPOT_CHOICE: usize = 15;
+const MIN_SPOT_TYPES: usize = 15;
 
 /// Prices that differ by less than this are treated as equal, because floating-point sums are inexact.
 const PRICE_EPSILON: f64 = 1e-9;
@@ -48,7 +48,7 @@ pub(crate) enum NoReplacement {
     FewSpotTypes,
 }
 
-impl Type {
+impl OfferedType {
     /// Returns the offers that are compatible with the requirements.
     pub(crate) fn offers_for<'a>(
         &'a self,
@@ -57,7 +57,7 @@ impl Type {
     ) -> impl Iterator<Item = &'a Offer> {
         let well_known = &cluster.offers.well_known;
         let is_allowed = move |offer: &&Offer| {
-            requirements.allow(&cluster.names, &offer.requirements, |key| well_known.contains(&key))
+            requirements.is_compatible(&cluster.names, &offer.requirements, |key| well_known.contains(&key))
         };
         self.offers.iter().filter(is_allowed)
     }
@@ -74,7 +74,7 @@ impl Type {
             let is_of = |offer: &&Offer| {
                 let of = offer.requirements.get(key);
                 let wanted = cluster.names.find(capacity_type);
-                wanted.is_some_and(|wanted| of.is_some_and(|of| of.has(&cluster.names, wanted)))
+                wanted.is_some_and(|wanted| of.is_some_and(|of| of.allows(&cluster.names, wanted)))
             };
             let mut alike = self.offers_for(cluster, requirements).filter(is_of).peekable();
             alike.peek()?;
@@ -98,12 +98,13 @@ pub(crate) fn replace(
     let price: Option<f64> = nodes.clone().map(|node| node.price).sum();
     let price = price.ok_or(NoReplacement::UnknownPrice)? - if as_karpenter { 0.0 } else { PRICE_EPSILON };
     let [spot, on_demand] = ["spot", "on-demand"].map(|text| names.find(text));
-    let may_be =
-        |of: &Requirements, value: Option<Name>| value.is_some_and(|value| of.of(capacity_type).has(names, value));
+    let may_be = |of: &Requirements, value: Option<Name>| {
+        value.is_some_and(|value| of.get_or_exists(capacity_type).allows(names, value))
+    };
     let mut requirements = node.requirements.clone();
     let mut types: Vec<u32> = node.types.iter().map(|(number, _)| *number).collect();
-    by_price(cluster, &requirements, &mut types);
-    types.truncate(MOST_TYPES);
+    sort_by_price(cluster, &requirements, &mut types);
+    types.truncate(MAX_INSTANCE_TYPES);
     let only_spot = |requirements: &mut Requirements| {
         requirements.add(names, capacity_type, &Requirement::one_of(spot.into_iter().collect()));
     };
@@ -117,12 +118,12 @@ pub(crate) fn replace(
             cluster.offers.types[*number as usize].offers_for(cluster, &requirements).next().is_some()
         });
     }
-    cheaper_than(cluster, &requirements, &mut types, price)?;
+    retain_cheaper_than(cluster, &requirements, &mut types, price)?;
     if spot_to_spot && removed.len() == 1 {
-        if types.len() < SPOT_CHOICE {
+        if types.len() < MIN_SPOT_TYPES {
             return Err(NoReplacement::FewSpotTypes);
         }
-        types.truncate(SPOT_CHOICE);
+        types.truncate(MIN_SPOT_TYPES);
     } else if !spot_to_spot && may_be(&requirements, spot) && may_be(&requirements, on_demand) {
         // The price check used spot prices, so the node may not be cheaper on demand.
         only_spot(&mut requirements);
@@ -138,7 +139,7 @@ pub(crate) fn replace(
                 .min_by(f64::total_cmp)
         });
         if let Some(least) = same.min_by(f64::total_cmp) {
-            cheaper_than(cluster, &requirements, &mut types, least).map_err(|_| NoReplacement::OwnType)?;
+            retain_cheaper_than(cluster, &requirements, &mut types, least).map_err(|_| NoReplacement::OwnType)?;
         }
     }
     let cheapest =
@@ -148,7 +149,7 @@ pub(crate) fn replace(
 }
 
 /// Sorts instance types by price, then by name.
-pub(crate) fn by_price(cluster: &Cluster, requirements: &Requirements, types: &mut Vec<u32>) {
+pub(crate) fn sort_by_price(cluster: &Cluster, requirements: &Requirements, types: &mut Vec<u32>) {
     let key = |number: u32| {
         let one = &cluster.offers.types[number as usize];
         (one.cheapest(cluster, requirements).unwrap_or(f64::MAX), cluster.text(one.name))
@@ -158,7 +159,7 @@ pub(crate) fn by_price(cluster: &Cluster, requirements: &Requirements, types: &m
     *types = keyed.into_iter().map(|(_, number)| number).collect();
 }
 
-fn cheaper_than(
+fn retain_cheaper_than(
     cluster: &Cluster,
     requirements: &Requirements,
     types: &mut Vec<u32>,

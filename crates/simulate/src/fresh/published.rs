@@ -13,17 +13,17 @@ type Allocated<'a> = (&'a ResourceClaim, &'a DeviceRequestAllocationResult);
 
 /// An index of ResourceSlices and ResourceClaims by node.
 #[derive(Debug)]
-pub(crate) struct Published<'a> {
+pub(crate) struct PublishedDevices<'a> {
     objects: &'a DeviceObjects,
     /// The slices of each pool's newest generation.
     pools: HashMap<PoolKey<'a>, Vec<&'a ResourceSliceSpec>>,
     /// The pools in which each node has local devices or slices.
-    of_nodes: HashMap<&'a str, BTreeSet<PoolKey<'a>>>,
+    pools_by_node: HashMap<&'a str, BTreeSet<PoolKey<'a>>>,
     /// The devices that are allocated on each node but appear in no slice.
     hidden: HashMap<&'a str, Vec<Allocated<'a>>>,
 }
 
-impl<'a> Published<'a> {
+impl<'a> PublishedDevices<'a> {
     pub(crate) fn new(objects: &'a DeviceObjects) -> Self {
         let mut pools: HashMap<PoolKey<'a>, Vec<&ResourceSliceSpec>> = HashMap::new();
         for slice in objects.slices.values().map(|slice| &slice.spec) {
@@ -57,15 +57,16 @@ impl<'a> Published<'a> {
                 }
             }
         }
-        Self { objects, pools, of_nodes, hidden }
+        Self { objects, pools, pools_by_node: of_nodes, hidden }
     }
 
     /// Returns the slices that a node would publish with no other nodes and no allocations, sorted by driver and pool.
-    pub(crate) fn of(&self, node: &str) -> Vec<ResourceSliceSpec> {
+    pub(crate) fn slices_for_node(&self, node: &str) -> Vec<ResourceSliceSpec> {
         let mut pools: BTreeMap<PoolKey<'_>, Vec<ResourceSliceSpec>> = BTreeMap::new();
-        for key in self.of_nodes.get(node).into_iter().flatten() {
+        for key in self.pools_by_node.get(node).into_iter().flatten() {
             let slices = &self.pools[key];
-            let mut its: Vec<ResourceSliceSpec> = slices.iter().filter_map(|slice| share_of(slice, node)).collect();
+            let mut its: Vec<ResourceSliceSpec> =
+                slices.iter().filter_map(|slice| node_local_slice(slice, node)).collect();
             // Do not count other nodes' slices as missing.
             let others = (slices.len() - its.len()) as i64;
             for pool in its.iter_mut().map(|slice| &mut slice.pool) {
@@ -90,7 +91,7 @@ impl<'a> Published<'a> {
     pub(crate) fn has_driver_of(&self, node: &str, slices: &[ResourceSliceSpec]) -> bool {
         slices
             .iter()
-            .any(|slice| self.of_nodes.get(node).into_iter().flatten().any(|(driver, _)| *driver == slice.driver))
+            .any(|slice| self.pools_by_node.get(node).into_iter().flatten().any(|(driver, _)| *driver == slice.driver))
     }
 
     /// Returns the selector expressions that the device allocated to this request is known to match.
@@ -114,7 +115,7 @@ fn is_complete(slices: &[&ResourceSliceSpec]) -> bool {
 }
 
 /// Extracts a node's part of a slice as a node-local slice.
-fn share_of(slice: &ResourceSliceSpec, node: &str) -> Option<ResourceSliceSpec> {
+fn node_local_slice(slice: &ResourceSliceSpec, node: &str) -> Option<ResourceSliceSpec> {
     if !slice.node_name.is_empty() {
         return (slice.node_name == node).then(|| slice.clone());
     }

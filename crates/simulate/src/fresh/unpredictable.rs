@@ -1,12 +1,12 @@
 //! Determines whether a failed device allocation on a new node is certain, or whether the outcome is unpredictable.
 
-use crate::cluster::claims::{Devices, PodClaims, Selects, Unallocated};
-use crate::cluster::machine::{Machine, Origin, pool_of_model};
+use crate::cluster::claims::{Devices, PodClaims, SelectedDevices, Unallocated};
+use crate::cluster::machine::{Machine, Origin, reference_pool_name};
 use crate::cluster::overhead::Uncertainty;
-use crate::devices::{DeviceId, Fault, Refusal, Spec};
+use crate::devices::{AllocationError, ClaimError, ClaimSpecId, DeviceId};
 use crate::names::Names;
 use crate::objects::Kind;
-use crate::reason::{Reason, Why};
+use crate::reason::{Reason, ReasonDetail};
 
 /// The result of matching one request of a claim against a new node.
 enum Finding {
@@ -30,20 +30,20 @@ impl UncertaintyCheck<'_> {
         &self,
         claims: &PodClaims,
         unallocated: &Unallocated,
-        refusal: Refusal,
+        refusal: AllocationError,
     ) -> Option<Uncertainty> {
         let mut first = None;
         for (number, (spec, place)) in unallocated.specs.iter().zip(&unallocated.places).enumerate() {
             let claim = &claims.all[*place];
             let findings = match self.devices.catalog.fault(*spec) {
-                Some(fault @ Fault::InvalidSelector { .. }) => {
+                Some(fault @ ClaimError::InvalidSelector { .. }) => {
                     vec![Finding::Uncertainty(Reason::InvalidSelector, fault.to_string())]
                 }
-                Some(Fault::ClassNotFound { .. }) if self.devices.unread.contains(&Kind::DeviceClass) => {
+                Some(ClaimError::ClassNotFound { .. }) if self.devices.unread.contains(&Kind::DeviceClass) => {
                     vec![Finding::Uncertainty(Reason::UnknownDevices, "the input contains no DeviceClasses".into())]
                 }
                 Some(_) => vec![Finding::Nothing],
-                None if refusal.is_given_up() && refusal.claim() == number => {
+                None if refusal.is_limit_reached() && refusal.claim() == number => {
                     vec![Finding::Uncertainty(
                         Reason::SearchLimit,
                         "device search stopped at its limit; a valid allocation may still exist".into(),
@@ -58,7 +58,7 @@ impl UncertaintyCheck<'_> {
                     // The failure is certain, regardless of the other requests.
                     Finding::Nothing => return None,
                     Finding::Uncertainty(reason, what) => {
-                        let why = Why { reason, message: claim.describe(self.names, what) };
+                        let why = ReasonDetail { reason, message: claim.describe(self.names, what) };
                         first = first.or(Some(Uncertainty { claim: claim.name, why }));
                     }
                 }
@@ -67,12 +67,12 @@ impl UncertaintyCheck<'_> {
         first
     }
 
-    fn findings(&self, spec: Spec) -> Vec<Finding> {
+    fn findings(&self, spec: ClaimSpecId) -> Vec<Finding> {
         let (own, live) = (self.machine.inventory.selected(&self.devices.catalog, spec), self.devices.selects(spec));
         own.iter().zip(&*live).map(|(own, live)| self.finding(spec, own.request, &own.devices, live)).collect()
     }
 
-    fn finding(&self, spec: Spec, request: &str, own: &[DeviceId], live: &Selects) -> Finding {
+    fn finding(&self, spec: ClaimSpecId, request: &str, own: &[DeviceId], live: &SelectedDevices) -> Finding {
         // The missing slices could contain the devices that this driver publishes on other nodes.
         let is_asked = |driver: &str| {
             live.drivers.contains(driver)
@@ -80,7 +80,10 @@ impl UncertaintyCheck<'_> {
         };
         let unusable = self.machine.inventory.unusable_pools().find(|pool| is_asked(pool.driver));
         if let Some(pool) = unusable {
-            return Finding::Uncertainty(Reason::IncompletePool, incomplete(pool.driver, pool.pool, pool.why));
+            return Finding::Uncertainty(
+                Reason::IncompletePool,
+                describe_unusable_pool(pool.driver, pool.pool, pool.why),
+            );
         }
         if let Some(device) = live.non_local.map(|device| self.devices.inventory.device(device)) {
             let (driver, pool, name) = (device.driver, device.pool, device.name);
@@ -119,8 +122,8 @@ impl UncertaintyCheck<'_> {
 }
 
 /// Describes an unusable device pool of a new node.
-pub(crate) fn incomplete(driver: &str, pool: &str, why: impl std::fmt::Display) -> String {
-    match pool_of_model(pool) {
+pub(crate) fn describe_unusable_pool(driver: &str, pool: &str, why: impl std::fmt::Display) -> String {
+    match reference_pool_name(pool) {
         "" => format!("the device pool of driver {driver} is {why}"),
         pool => format!("device pool {pool} of driver {driver} is {why}"),
     }

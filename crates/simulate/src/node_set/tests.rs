@@ -14,15 +14,15 @@ proptest! {
     ) {
         let cut = |set: &std::collections::BTreeSet<usize>| set.iter().copied().filter(|node| *node < nodes).collect::<std::collections::BTreeSet<_>>();
         let (one, other) = (cut(&one), cut(&other));
-        let set = |of: &std::collections::BTreeSet<usize>| NodeSet::of(nodes, |node| of.contains(&node.index()));
+        let set = |of: &std::collections::BTreeSet<usize>| NodeSet::from_fn(nodes, |node| of.contains(&node.index()));
         let list = |set: &NodeSet| set.iter().map(NodeId::index).collect::<Vec<_>>();
         let (first, second) = (set(&one), set(&other));
         prop_assert_eq!(list(&first), one.iter().copied().collect::<Vec<_>>());
         let mut both = first.clone();
-        both.keep(&second);
+        both.intersect_with(&second);
         prop_assert_eq!(list(&both), one.intersection(&other).copied().collect::<Vec<_>>());
         let mut all = first.clone();
-        all.add(&second);
+        all.union_with(&second);
         prop_assert_eq!(list(&all), one.union(&other).copied().collect::<Vec<_>>());
         all.subtract(&second);
         prop_assert_eq!(list(&all), one.difference(&other).copied().collect::<Vec<_>>());

@@ -72,7 +72,7 @@ pub struct Owner {
 pub struct Annotations(pub BTreeMap<String, String>);
 
 impl Annotations {
-    pub const KEPT: [&str; 11] = [
+    pub const RETAINED_KEYS: [&str; 11] = [
         "karpenter.sh/do-not-disrupt",
         "karpenter.sh/disruption-cost",
         DELETION_COST,
@@ -92,8 +92,8 @@ impl Annotations {
 
 impl<'de> Deserialize<'de> for Annotations {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Kept;
-        impl<'de> Visitor<'de> for Kept {
+        struct AnnotationsVisitor;
+        impl<'de> Visitor<'de> for AnnotationsVisitor {
             type Value = Annotations;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -103,7 +103,7 @@ impl<'de> Deserialize<'de> for Annotations {
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Annotations, A::Error> {
                 let mut kept = BTreeMap::new();
                 while let Some(key) = map.next_key::<String>()? {
-                    if Annotations::KEPT.contains(&&*key) {
+                    if Annotations::RETAINED_KEYS.contains(&&*key) {
                         kept.insert(key, map.next_value()?);
                     } else {
                         map.next_value::<IgnoredAny>()?;
@@ -112,7 +112,7 @@ impl<'de> Deserialize<'de> for Annotations {
                 Ok(Annotations(kept))
             }
         }
-        deserializer.deserialize_map(Kept)
+        deserializer.deserialize_map(AnnotationsVisitor)
     }
 }
 
@@ -132,7 +132,7 @@ pub struct Condition {
 
 impl Condition {
     /// Returns the condition of this type if its status is `True`.
-    pub fn true_one<'a>(conditions: &'a [Self], type_: &str) -> Option<&'a Self> {
+    pub fn find_true<'a>(conditions: &'a [Self], type_: &str) -> Option<&'a Self> {
         conditions.iter().find(|condition| condition.type_ == type_ && condition.status == "True")
     }
 }

@@ -120,7 +120,7 @@ pub struct Toleration {
 pub struct Volume {
     pub name: String,
     #[serde(default, skip_serializing_if = "is_default")]
-    pub persistent_volume_claim: Option<Claimed>,
+    pub persistent_volume_claim: Option<PvcVolumeSource>,
     /// A generic ephemeral volume. Its PersistentVolumeClaim is named `POD-VOLUME`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ephemeral: Option<EphemeralVolume>,
@@ -129,7 +129,7 @@ pub struct Volume {
 /// `persistentVolumeClaim` of a volume.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Claimed {
+pub struct PvcVolumeSource {
     pub claim_name: String,
 }
 

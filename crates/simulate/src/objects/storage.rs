@@ -56,11 +56,11 @@ pub struct PersistentVolumeSpec {
     pub csi: Option<CsiVolume>,
     /// An in-tree EBS volume, which the EBS CSI driver serves.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub aws_elastic_block_store: Option<Driverless>,
+    pub aws_elastic_block_store: Option<OpaqueVolumeSource>,
     #[serde(default, skip_serializing_if = "is_default")]
-    pub local: Option<Driverless>,
+    pub local: Option<OpaqueVolumeSource>,
     #[serde(default, skip_serializing_if = "is_default")]
-    pub host_path: Option<Driverless>,
+    pub host_path: Option<OpaqueVolumeSource>,
     /// The PersistentVolumeClaim that the volume is bound to.
     #[serde(default, skip_serializing_if = "is_default")]
     pub claim_ref: Option<ClaimRef>,
@@ -84,7 +84,7 @@ pub struct CsiVolume {
 
 /// A volume source whose fields are not read. Only its presence matters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Driverless {}
+pub struct OpaqueVolumeSource {}
 
 /// A reference to the PersistentVolumeClaim that a volume is bound to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,7 +3,7 @@ use serde_json::json;
 use super::*;
 
 #[test]
-fn what_is_null_or_left_out_has_its_default_and_what_is_not_read_is_passed_over() {
+fn null_fields_default_and_unknown_fields_are_dropped() {
     let pod: Pod = serde_json::from_value(json!({
         "apiVersion": "v1", "kind": "Pod",
         "metadata": {"name": "web-1", "namespace": "shop", "creationTimestamp": null, "labels": null,
@@ -19,7 +19,7 @@ fn what_is_null_or_left_out_has_its_default_and_what_is_not_read_is_passed_over(
 }
 
 #[test]
-fn what_is_written_is_read_back() {
+fn serialized_node_round_trips() {
     let node: Node = serde_json::from_value(json!({
         "metadata": {"name": "n1", "labels": {"a": "b"}, "creationTimestamp": "2026-12-24T00:00:00Z"},
         "spec": {"providerID": "x://1", "taints": [{"key": "a", "effect": "NoSchedule"}]},

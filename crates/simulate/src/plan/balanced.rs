@@ -20,7 +20,7 @@ pub(crate) struct Totals {
 /// Returns the totals of each pool with the `Balanced` policy.
 pub(crate) fn totals(cluster: &Cluster) -> BTreeMap<PoolId, Totals> {
     let mut totals: BTreeMap<PoolId, Totals> = BTreeMap::new();
-    for node in cluster.nodes.iter().filter(|node| node.is_there) {
+    for node in cluster.nodes.iter().filter(|node| node.has_node_object) {
         let Some(pool) = node.pool.filter(|pool| cluster.pools[*pool].policy() == Policy::Balanced) else {
             continue;
         };
@@ -35,7 +35,10 @@ pub(crate) fn totals(cluster: &Cluster) -> BTreeMap<PoolId, Totals> {
 fn disruption(cluster: &Cluster, node: &Node) -> f64 {
     let pods = || node.pods.iter().map(|pod| &cluster.pods[*pod]);
     let can_go = node.is_managed && node.is_initialized && !node.is_deleting && node.nominated_for.is_none();
-    if can_go && node.kept_by.is_none() && !pods().any(|pod| pod.do_not_disrupt.is_some() || pod.blocked_by.is_some()) {
+    if can_go
+        && node.blocking_annotation.is_none()
+        && !pods().any(|pod| pod.do_not_disrupt.is_some() || pod.blocked_by.is_some())
+    {
         return cluster.disruption_cost(node);
     }
     1.0 + pods().filter(|pod| !pod.is_daemon()).map(|pod| pod.cost.max(0.0)).sum::<f64>()

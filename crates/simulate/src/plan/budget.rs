@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use belay_core::duration;
 use jiff::SignedDuration;
 
-use super::handed_over::{hands_over, is_handed_over};
+use super::execute_pools::{has_execute_budget, is_execute_budget};
 use super::{Candidate, PlanContext, PlanOptions};
 use crate::cluster::{Cluster, Pool, PoolKind};
 use crate::ids::PoolId;
@@ -68,16 +68,16 @@ impl Budgets {
         let mut limits = Vec::new();
         for (number, pool) in cluster.pools.iter_enumerated() {
             let is_named = options.execute_node_pools.iter().any(|name| name == cluster.text(pool.name));
-            let is_ours = reason == UNDERUTILIZED && is_named && is_handed_over(pool);
+            let is_ours = reason == UNDERUTILIZED && is_named && has_execute_budget(pool);
             let count = of_pools.get(&number).copied().unwrap_or_default();
-            limits.extend(limit(cluster, reason, number, pool, count, is_ours));
+            limits.extend(node_pool_limit(cluster, reason, number, pool, count, is_ours));
             for budget in options.zone_budgets.iter().filter(|budget| budget.node_pool == cluster.text(pool.name)) {
                 let its = of_zones.iter().filter(|((pool, _), _)| *pool == number);
                 for ((_, zone), count) in its {
                     let name = cluster.text(*zone);
                     if budget.zone.as_ref().is_none_or(|zone| zone == name) {
                         let (allowed, words) = allowed(&budget.nodes, count.nodes, &format!(" in {name}"));
-                        limits.push(Limit { zone: Some(*zone), ..left(number, allowed, &words, *count) });
+                        limits.push(Limit { zone: Some(*zone), ..remaining_limit(number, allowed, &words, *count) });
                     }
                 }
             }
@@ -86,7 +86,7 @@ impl Budgets {
     }
 
     /// Returns, for each candidate, the indices of the limits that apply to it.
-    pub(crate) fn met_by(&self, cluster: &Cluster, candidates: &[Candidate]) -> Vec<Box<[usize]>> {
+    pub(crate) fn limit_indices(&self, cluster: &Cluster, candidates: &[Candidate]) -> Vec<Box<[usize]>> {
         let meets = |limit: &Limit, candidate: &Candidate| {
             let zone = cluster.nodes[candidate.node].zone;
             limit.pool == candidate.pool && (limit.zone.is_none() || limit.zone == zone)
@@ -100,12 +100,12 @@ impl Budgets {
     }
 
     /// Returns the remaining allowance of each limit.
-    pub(crate) fn left(&self) -> Left {
-        Left(self.0.iter().map(|limit| limit.left).collect())
+    pub(crate) fn remaining(&self) -> RemainingBudget {
+        RemainingBudget(self.0.iter().map(|limit| limit.left).collect())
     }
 
     /// Returns the limits that apply to any of these candidates.
-    pub(crate) fn of(&self, context: &PlanContext<'_>, candidates: &[usize]) -> Vec<&Limit> {
+    pub(crate) fn limits_for(&self, context: &PlanContext<'_>, candidates: &[usize]) -> Vec<&Limit> {
         let met: BTreeSet<usize> = candidates.iter().flat_map(|one| context.limits[*one].iter().copied()).collect();
         met.into_iter().map(|number| &self.0[number]).collect()
     }
@@ -113,9 +113,9 @@ impl Budgets {
 
 /// The remaining allowance of each limit while nodes are being chosen.
 #[derive(Clone, Debug)]
-pub(crate) struct Left(Vec<u32>);
+pub(crate) struct RemainingBudget(Vec<u32>);
 
-impl Left {
+impl RemainingBudget {
     /// Returns whether the budgets allow removing this candidate too.
     pub(crate) fn allows(&self, context: &PlanContext<'_>, candidate: usize) -> bool {
         context.limits[candidate].iter().all(|limit| self.0[*limit] > 0)
@@ -141,7 +141,7 @@ impl Left {
     }
 
     /// Selects candidates in order, skipping those that the budgets no longer allow.
-    pub(crate) fn first_of(
+    pub(crate) fn select_allowed(
         mut self,
         context: &PlanContext<'_>,
         candidates: impl IntoIterator<Item = usize>,
@@ -152,13 +152,20 @@ impl Left {
 
 /// Returns the strictest active budget of a NodePool, or `None` if no budget is active. A NodePool in Execute mode
 /// (`is_ours`) always has a limit.
-fn limit(cluster: &Cluster, reason: &str, number: PoolId, pool: &Pool, count: Count, is_ours: bool) -> Option<Limit> {
+fn node_pool_limit(
+    cluster: &Cluster,
+    reason: &str,
+    number: PoolId,
+    pool: &Pool,
+    count: Count,
+    is_ours: bool,
+) -> Option<Limit> {
     let object = pool.object.as_ref().filter(|_| pool.kind == PoolKind::NodePool)?;
     let default = [Budget { nodes: Some(IntOrText::Text(DEFAULT.to_owned())), ..Budget::default() }];
     let budgets = object.spec.disruption.budgets.as_deref().unwrap_or(&default);
     let mut least: Option<(u32, String)> = None;
-    for budget in budgets.iter().filter(|budget| !(is_ours && hands_over(budget))) {
-        let Some(is_open) = is_in_force(cluster, budget) else {
+    for budget in budgets.iter().filter(|budget| !(is_ours && is_execute_budget(budget))) {
+        let Some(is_open) = is_active(cluster, budget) else {
             // An invalid budget blocks the whole pool, regardless of the reasons that it lists.
             let words = format!(
                 "NodePool {} has a disruption budget with an invalid schedule or duration, which blocks all removals",
@@ -180,23 +187,23 @@ fn limit(cluster: &Cluster, reason: &str, number: PoolId, pool: &Pool, count: Co
         }
     }
     let least = least.or_else(|| is_ours.then(|| allowed(DEFAULT, count.nodes, "")));
-    least.map(|(allowed, words)| left(number, allowed, &words, count))
+    least.map(|(allowed, words)| remaining_limit(number, allowed, &words, count))
 }
 
-fn left(pool: PoolId, allowed: u32, words: &str, count: Count) -> Limit {
+fn remaining_limit(pool: PoolId, allowed: u32, words: &str, count: Count) -> Limit {
     let left = allowed.saturating_sub(count.disrupted);
     Limit { pool, zone: None, left, because: format!("{words}, {} being removed or NotReady", count.disrupted) }
 }
 
 /// Returns whether the budget is active now, or `None` if its schedule or duration is invalid.
-fn is_in_force(cluster: &Cluster, budget: &Budget) -> Option<bool> {
+fn is_active(cluster: &Cluster, budget: &Budget) -> Option<bool> {
     let (None, None) = (&budget.schedule, &budget.duration) else {
         let schedule = Schedule::parse(budget.schedule.as_deref().unwrap_or_default())?;
         let length = match &budget.duration {
             Some(text) => duration::parse(text)?,
             None => SignedDuration::ZERO,
         };
-        return Some(schedule.is_open(length, cluster.now));
+        return Some(schedule.is_active(length, cluster.now));
     };
     Some(true)
 }

@@ -45,7 +45,7 @@ pub(crate) fn find(cluster: &Cluster, options: &PlanOptions) -> Candidates {
     let (mut eligible, mut excluded) = (Vec::new(), Vec::new());
     let number_of = |(namespace, name): &(String, String)| cluster.names.find(namespace).zip(cluster.names.find(name));
     let busy_pods: BTreeSet<(Name, Name)> = options.busy_pods.iter().filter_map(number_of).collect();
-    for (number, node) in cluster.nodes.iter_enumerated().filter(|(_, node)| node.is_there) {
+    for (number, node) in cluster.nodes.iter_enumerated().filter(|(_, node)| node.has_node_object) {
         let pool = node.pool.map(|pool| &cluster.pools[pool]);
         let name = pool.map(|pool| cluster.text(pool.name).to_owned());
         if !options.node_pools.is_empty() && name.as_ref().is_none_or(|name| !options.node_pools.contains(name)) {
@@ -55,8 +55,8 @@ pub(crate) fn find(cluster: &Cluster, options: &PlanOptions) -> Candidates {
             continue;
         }
         let disruption = cluster.disruption_cost(node);
-        let kept = keeps(cluster, node).or_else(|| busy(cluster, node, &busy_pods));
-        match first(exclusion(cluster, node, pool, disruption, options.search).into_iter().chain(kept)) {
+        let kept = disruption_blocker(cluster, node).or_else(|| busy_pod_exclusion(cluster, node, &busy_pods));
+        match first_reason(exclusion(cluster, node, pool, disruption, options.search).into_iter().chain(kept)) {
             None => eligible.push(Candidate {
                 node: number,
                 pool: node.pool.unwrap_or_default(),
@@ -120,7 +120,7 @@ fn exclusion(cluster: &Cluster, node: &Node, pool: Option<&Pool>, disruption: f6
         if !node.is_managed {
             return is(Reason::NoNodePool, &format!("the node is labeled for NodePool {name} but has no NodeClaim"));
         }
-        if pool.object.is_none() && cluster.seen.contains(&crate::objects::Kind::NodePool) {
+        if pool.object.is_none() && cluster.read_kinds.contains(&crate::objects::Kind::NodePool) {
             return is(Reason::NoNodePool, &format!("the node's NodePool {name} does not exist"));
         }
     }
@@ -154,11 +154,11 @@ fn exclusion(cluster: &Cluster, node: &Node, pool: Option<&Pool>, disruption: f6
         let message = format!("NodePool {name} only removes empty nodes (consolidationPolicy: WhenEmpty)");
         return Some(ExclusionReason::new(Reason::Policy, message).by(format!("the NodePool {name}")));
     }
-    waits(cluster, node, pool)
+    consolidate_after_exclusion(cluster, node, pool)
 }
 
 /// Excludes the node if `consolidateAfter` blocks it, temporarily or permanently.
-pub(super) fn waits(cluster: &Cluster, node: &Node, pool: &Pool) -> Exclusion {
+pub(super) fn consolidate_after_exclusion(cluster: &Cluster, node: &Node, pool: &Pool) -> Exclusion {
     let name = cluster.text(pool.name);
     match pool.consolidate_after() {
         None => {
@@ -175,16 +175,17 @@ pub(super) fn waits(cluster: &Cluster, node: &Node, pool: &Pool) -> Exclusion {
             "the node's NodeClaim does not have the Consolidatable condition",
         )),
         Some(after) => {
-            let message = format!("pods were added to or removed from the node in the last {after:#} (consolidateAfter)");
+            let message =
+                format!("pods were added to or removed from the node in the last {after:#} (consolidateAfter)");
             Some(ExclusionReason::new(Reason::ConsolidateAfter, message))
         }
     }
 }
 
 /// Excludes the node if a node annotation, a pod annotation or a PodDisruptionBudget blocks its removal.
-pub(super) fn keeps(cluster: &Cluster, node: &Node) -> Exclusion {
+pub(super) fn disruption_blocker(cluster: &Cluster, node: &Node) -> Exclusion {
     let is_group = node.pool.is_some_and(|pool| cluster.pools[pool].kind == PoolKind::NodeGroup);
-    let own = node.kept_by.filter(|key| is_group || key.starts_with("karpenter.sh/")).map(|key| {
+    let own = node.blocking_annotation.filter(|key| is_group || key.starts_with("karpenter.sh/")).map(|key| {
         let by = format!("the annotation of {}", cluster.text(node.name));
         ExclusionReason::new(Reason::DoNotDisrupt, format!("the node has the annotation {key}")).by(by)
     });
@@ -220,11 +221,11 @@ pub(super) fn keeps(cluster: &Cluster, node: &Node) -> Exclusion {
     let mut of_pods: Vec<ExclusionReason> = pods().filter_map(annotation).chain(pods().filter_map(budget)).collect();
     // Sort, so that the result does not depend on the order of the pods.
     of_pods.sort_by(|one, other| (one.reason, &one.message).cmp(&(other.reason, &other.message)));
-    first(own.into_iter().chain(of_pods))
+    first_reason(own.into_iter().chain(of_pods))
 }
 
 /// Excludes the node if it has a busy pod, even if the busy rule sets no annotation that Karpenter reads.
-fn busy(cluster: &Cluster, node: &Node, busy_pods: &BTreeSet<(Name, Name)>) -> Exclusion {
+fn busy_pod_exclusion(cluster: &Cluster, node: &Node, busy_pods: &BTreeSet<(Name, Name)>) -> Exclusion {
     let is_busy = |pod: &&PodId| {
         let pod = &cluster.pods[**pod];
         !pod.is_terminating && busy_pods.contains(&(pod.namespace, pod.name))
@@ -234,7 +235,7 @@ fn busy(cluster: &Cluster, node: &Node, busy_pods: &BTreeSet<(Name, Name)>) -> E
 }
 
 /// Returns the first reason. Clears `by` if there are other blockers, because one change would not be enough.
-fn first(mut reasons: impl Iterator<Item = ExclusionReason>) -> Exclusion {
+fn first_reason(mut reasons: impl Iterator<Item = ExclusionReason>) -> Exclusion {
     let first = reasons.next()?;
     let is_alone = reasons.all(|other| other.by == first.by);
     Some(ExclusionReason { by: first.by.filter(|_| is_alone), ..first })

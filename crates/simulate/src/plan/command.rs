@@ -36,7 +36,7 @@ pub(crate) enum Refusal {
 
 impl Command {
     /// Simulates removing these candidates.
-    pub(crate) fn find(
+    pub(crate) fn simulate(
         context: &PlanContext<'_>,
         simulator: &mut Simulator<'_>,
         set: &[usize],
@@ -47,7 +47,7 @@ impl Command {
             return Err(Refusal::NoPoolIsReady);
         }
         let nodes: Vec<NodeId> = set.iter().map(|candidate| of(candidate).node).collect();
-        let fit = simulator.remove(&nodes).map_err(Refusal::Pod)?;
+        let fit = simulator.simulate_removal(&nodes).map_err(Refusal::Pod)?;
         let as_karpenter = context.options.search == Search::Prefixes;
         let replacement = match &fit.new_node {
             Some(node) => Some(price::replace(context.cluster, &nodes, node, as_karpenter).map_err(Refusal::Price)?),

@@ -11,12 +11,12 @@ use super::report::{
 };
 use super::{Command, Lane, PlanContext, diagnosis};
 use crate::cluster::requirement::Requirement;
+use crate::fresh::output::new_node_name;
 use crate::fresh::price::{NoReplacement, Replacement};
-use crate::fresh::words::fresh_name;
 use crate::ids::NodeId;
 use crate::reason::Reason;
 use crate::simulation::{Cause, Place, Simulator};
-use crate::unread::{Needs, unread};
+use crate::unread::{QueryKind, unread};
 
 pub(super) fn describe(
     context: &PlanContext<'_>,
@@ -26,10 +26,10 @@ pub(super) fn describe(
     next_lane: Option<String>,
     simulator: &mut Simulator<'_>,
 ) -> Plan {
-    let is_cut = lanes.iter().any(|lane| lane.is_cut(context));
-    let exhausted = lanes.iter().all(Lane::is_over) && !is_cut;
+    let is_cut = lanes.iter().any(|lane| lane.is_budget_limited(context));
+    let exhausted = lanes.iter().all(Lane::is_finished) && !is_cut;
     simulator.reset();
-    let explained = (EXPLAINED / lanes.len().max(1)).max(EXPLAINED_OF_EACH);
+    let explained = (MAX_EXPLAINED / lanes.len().max(1)).max(MIN_EXPLAINED_PER_LANE);
     let lanes: Vec<LaneReport> =
         lanes.into_iter().map(|lane| lane_report(context, lane, explained, simulator)).collect();
     let diagnosis = diagnosis::diagnosis(context, &lanes, commands, excluded, simulator);
@@ -43,7 +43,7 @@ pub(super) fn describe(
         excluded: excluded.iter().map(|(node, kept)| excluded_report(context, *node, kept)).collect(),
         exhausted,
         diagnosis,
-        unread: unread(context.cluster, Needs::Plan),
+        unread: unread(context.cluster, QueryKind::Plan),
         next_lane,
     }
 }
@@ -75,7 +75,9 @@ fn command_report(context: &PlanContext<'_>, command: &Command) -> CommandReport
             from: cluster.pods[*pod].node.map_or(String::new(), |node| cluster.node_name(node).to_owned()),
             to: match place {
                 Place::Node(node) => cluster.node_name(*node).to_owned(),
-                Place::NewNode => fresh_name(replacement.as_ref().map_or("", |replacement| &replacement.node_pool), 1),
+                Place::NewNode => {
+                    new_node_name(replacement.as_ref().map_or("", |replacement| &replacement.node_pool), 1)
+                }
             },
         })
         .collect();
@@ -96,12 +98,12 @@ pub(super) fn replacement_report(context: &PlanContext<'_>, replacement: &Replac
     let pool = cluster.offers.templates[replacement.template as usize].pool;
     let values = |key: &str| {
         let Some(key) = cluster.names.find(key) else { return Vec::new() };
-        let of = replacement.requirements.of(key);
+        let of = replacement.requirements.get_or_exists(key);
         let types = replacement.types.iter().map(|number| &cluster.offers.types[*number as usize]);
         let offered = types.flat_map(|one| one.offers_for(cluster, &replacement.requirements));
         let offered = offered.filter_map(|offer| offer.requirements.get(key)).flat_map(Requirement::values);
         let mut values: Vec<String> = offered
-            .filter(|value| of.has(&cluster.names, **value))
+            .filter(|value| of.allows(&cluster.names, **value))
             .map(|value| cluster.text(*value).to_owned())
             .collect();
         values.sort_unstable();
@@ -119,10 +121,10 @@ pub(super) fn replacement_report(context: &PlanContext<'_>, replacement: &Replac
 
 /// The maximum number of obstacles that a plan explains. Each needs a simulation and a scan of all nodes, and runs
 /// after the deadline.
-const EXPLAINED: usize = 500;
+const MAX_EXPLAINED: usize = 500;
 
 /// The minimum number of obstacles that are explained for each lane. It takes precedence over the maximum.
-const EXPLAINED_OF_EACH: usize = 10;
+const MIN_EXPLAINED_PER_LANE: usize = 10;
 
 fn lane_report(context: &PlanContext<'_>, lane: Lane, explained: usize, simulator: &mut Simulator<'_>) -> LaneReport {
     let budget = lane.budget(context);
@@ -132,7 +134,7 @@ fn lane_report(context: &PlanContext<'_>, lane: Lane, explained: usize, simulato
         LaneResult::NoBudget
     } else if !lane.found.is_empty() {
         LaneResult::Found
-    } else if lane.is_over() {
+    } else if lane.is_finished() {
         LaneResult::NothingFound
     } else if lane.sets == 0 {
         LaneResult::NotVisited
@@ -159,7 +161,7 @@ fn lane_report(context: &PlanContext<'_>, lane: Lane, explained: usize, simulato
         budget,
         result,
         sets: lane.sets,
-        searched_to_end: lane.is_over(),
+        searched_to_end: lane.is_finished(),
         obstacles,
         obstacles_left_out: lane.refused.len().saturating_sub(explained),
         name: lane.name,
@@ -169,11 +171,11 @@ fn lane_report(context: &PlanContext<'_>, lane: Lane, explained: usize, simulato
 impl Lane {
     /// Returns how many of the lane's candidates can be removed together, or `None` if no budget applies.
     fn budget(&self, context: &PlanContext<'_>) -> Option<LaneBudget> {
-        let limits = context.budgets.of(context, &self.candidates);
+        let limits = context.budgets.limits_for(context, &self.candidates);
         if limits.is_empty() {
             return None;
         }
-        let left = context.budgets.left().first_of(context, self.candidates.iter().copied()).len();
+        let left = context.budgets.remaining().select_allowed(context, self.candidates.iter().copied()).len();
         let several = limits.len() > 1;
         let words = |limit: &&super::budget::Limit| {
             let pool = context.cluster.text(context.cluster.pools[limit.pool].name);
@@ -183,7 +185,7 @@ impl Lane {
     }
 
     /// Returns whether a budget prevents removing all of the lane's candidates together.
-    fn is_cut(&self, context: &PlanContext<'_>) -> bool {
+    fn is_budget_limited(&self, context: &PlanContext<'_>) -> bool {
         self.budget(context).is_some_and(|budget| budget.left < self.candidates.len())
     }
 }
@@ -241,7 +243,8 @@ pub(super) fn obstacle(
             (None, Reason::NotCheaper, needs_new_node(words))
         }
         Refusal::NotWorthDisruption => {
-            let words = "the savings are too small for the pods that would be disrupted (consolidationPolicy: Balanced)";
+            let words =
+                "the savings are too small for the pods that would be disrupted (consolidationPolicy: Balanced)";
             (None, Reason::Policy, words.to_owned())
         }
         Refusal::NoPoolIsReady => {

@@ -26,22 +26,22 @@ pub(super) fn diagnosis(
 ) -> Vec<String> {
     let cluster = context.cluster;
     if cluster.nodes.is_empty() {
-        let is_known = cluster.seen.contains(&Kind::Node) || cluster.seen.is_empty();
+        let is_known = cluster.read_kinds.contains(&Kind::Node) || cluster.read_kinds.is_empty();
         return vec![if is_known { "The cluster has no nodes." } else { "The input contains no nodes." }.to_owned()];
     }
-    if !cluster.seen.contains(&Kind::Pod) {
+    if !cluster.read_kinds.contains(&Kind::Pod) {
         return vec!["The input contains no pods, so no node can be evaluated.".to_owned()];
     }
     let mut sentences = caveats::partial_input(cluster, commands);
-    sentences.extend(caveats::lost(context, commands));
-    sentences.extend(caveats::misnamed(context));
+    sentences.extend(caveats::unowned_pods(context, commands));
+    sentences.extend(caveats::unmatched_options(context));
     sentences.extend(excluded::few_candidates(context, excluded));
     sentences.extend(excluded::blockers(simulator, excluded));
     sentences.extend(lanes::small_budgets(context));
     sentences.extend(lanes::obstacles(context, lanes, commands));
     sentences.extend(lanes::time_was_up(lanes));
     sentences.extend(excluded::empty_nodes(cluster, commands, excluded));
-    sentences.extend(of_karpenter(cluster.karpenter_failures));
+    sentences.extend(karpenter_failure_sentences(cluster.karpenter_failures));
     sentences.extend(caveats::pending(cluster).filter(|_| commands.is_empty()));
     sentences.extend(caveats::unknown_prices(context));
     sentences.extend(caveats::replacements(cluster, commands));
@@ -50,7 +50,7 @@ pub(super) fn diagnosis(
 }
 
 /// Explains from Karpenter's metrics why Karpenter has not consolidated the nodes itself.
-fn of_karpenter(failures: KarpenterFailures) -> impl Iterator<Item = String> {
+fn karpenter_failure_sentences(failures: KarpenterFailures) -> impl Iterator<Item = String> {
     let table = [
         (
             failures.timeouts,
@@ -78,12 +78,12 @@ fn counted(count: usize, noun: &str) -> String {
 }
 
 /// Formats a list, such as `a, b, c and 2 more`.
-fn few(names: &[&str]) -> String {
+fn abbreviated_list(names: &[&str]) -> String {
     let (first, more) = names.split_at(names.len().min(MAX_SHOWN));
     if more.is_empty() { first.join(", ") } else { format!("{} and {} more", first.join(", "), more.len()) }
 }
 
 /// Formats a price as ` (0.1920 per hour)`, or returns an empty string if it is unknown.
-fn an_hour(price: Option<f64>) -> String {
+fn hourly_price_suffix(price: Option<f64>) -> String {
     price.map_or(String::new(), |price| format!(" ({price:.4} per hour)"))
 }

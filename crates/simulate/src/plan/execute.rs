@@ -10,24 +10,24 @@ use crate::ids::NodeId;
 use crate::objects::Object;
 use crate::reason::Reason;
 use crate::simulation::{Place, Simulator};
-use crate::unread::{Needs, Unread, unread};
+use crate::unread::{QueryKind, Unread, unread};
 
 /// The maximum number of nodes in a command, as in Karpenter. A larger record would not fit in the ConsolidationPlan
 /// alongside a large plan.
-const LARGEST_COMMAND: usize = 100;
+const MAX_COMMAND_NODES: usize = 100;
 
 /// The replacement that a command expects.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Replaced {
+pub enum ExpectedReplacement {
     /// All pods fit on existing nodes, including a replacement that is already initialized.
-    ByNothingNew,
+    ExistingNodes,
     /// A node in this NodePool that has not been launched yet.
-    ByNodeOf(String),
+    NewNodeIn(String),
 }
 
 /// The error for a command that is no longer valid.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Invalid {
+pub struct InvalidCommand {
     pub reason: ValidationFailure,
     pub message: String,
 }
@@ -50,8 +50,8 @@ pub enum ValidationFailure {
 }
 
 impl ValidationFailure {
-    fn because(self, message: String) -> Invalid {
-        Invalid { reason: self, message }
+    fn because(self, message: String) -> InvalidCommand {
+        InvalidCommand { reason: self, message }
     }
 }
 
@@ -75,9 +75,9 @@ pub fn choose_command(
         let found = plan(cluster, &options, &mut || has_time(only_deletes));
         let is_found = found.command.is_some();
         let chosen = found.command.into_iter().chain(found.further).filter(is_wanted).find_map(|mut command| {
-            command.nodes.truncate(LARGEST_COMMAND);
+            command.nodes.truncate(MAX_COMMAND_NODES);
             let pool = command.replacement.as_ref().map(|replacement| replacement.node_pool.clone());
-            let replaced = pool.map_or(Replaced::ByNothingNew, Replaced::ByNodeOf);
+            let replaced = pool.map_or(ExpectedReplacement::ExistingNodes, ExpectedReplacement::NewNodeIn);
             validate(cluster, &options, &command.nodes, &replaced).is_ok().then_some(command)
         });
         (is_found, chosen)
@@ -100,7 +100,7 @@ pub fn disregard_taint(object: &mut Object, nodes: &[String]) {
 
 /// Returns an error message if a required kind was not read. A plan can tolerate missing kinds, but deleting nodes cannot.
 pub fn unread_for_commands(cluster: &Cluster) -> Option<String> {
-    let Unread { kind, message } = unread(cluster, Needs::Plan).into_iter().next()?;
+    let Unread { kind, message } = unread(cluster, QueryKind::Plan).into_iter().next()?;
     Some(format!(
         "Belay will not remove nodes until it can read {kind} objects ({message}); grant access in the chart's RBAC"
     ))
@@ -113,33 +113,40 @@ pub fn validate(
     cluster: &Cluster,
     options: &PlanOptions,
     nodes: &[String],
-    replaced: &Replaced,
-) -> Result<Option<NodeClaimNeeds>, Invalid> {
+    replaced: &ExpectedReplacement,
+) -> Result<Option<NodeClaimNeeds>, InvalidCommand> {
     let (node_pools, except_nodes) = (Vec::new(), Vec::new());
     let options =
         PlanOptions { node_pools, except_nodes, avoids_empty_nodes: true, only_deletes: false, ..options.clone() };
     let candidates = candidates::find(cluster, &options);
     let set: Vec<usize> =
-        nodes.iter().map(|name| candidate(cluster, &options, &candidates, name)).collect::<Result<_, _>>()?;
+        nodes.iter().map(|name| candidate_index(cluster, &options, &candidates, name)).collect::<Result<_, _>>()?;
     let context = PlanContext::new(cluster, &options, &candidates.eligible);
-    if !context.budgets.left().take_all(&context, &set) {
-        let limits = context.budgets.of(&context, &set);
+    if !context.budgets.remaining().take_all(&context, &set) {
+        let limits = context.budgets.limits_for(&context, &set);
         let words: Vec<String> =
             limits.iter().map(|limit| format!("{}: {}", cluster.pool_name(limit.pool), limit.because)).collect();
         let message = format!("the disruption budgets do not allow removing these nodes ({})", words.join("; "));
         return Err(ValidationFailure::NoBudget.because(message));
     }
     let mut simulator = Simulator::new(cluster);
-    simulator.limit(options.placement_limits());
+    simulator.set_limits(options.placement_limits());
     let numbers: Vec<NodeId> = set.iter().map(|one| candidates.eligible[*one].node).collect();
     match replaced {
-        Replaced::ByNothingNew => without_a_new_node(&context, &mut simulator, &set, &numbers).map(|()| None),
-        Replaced::ByNodeOf(pool) => with_a_new_node(&context, &mut simulator, &set, pool).map(Some),
+        ExpectedReplacement::ExistingNodes => {
+            without_a_new_node(&context, &mut simulator, &set, &numbers).map(|()| None)
+        }
+        ExpectedReplacement::NewNodeIn(pool) => with_a_new_node(&context, &mut simulator, &set, pool).map(Some),
     }
 }
 
 /// Returns the node's candidate index, or an error if Belay must not remove the node.
-fn candidate(cluster: &Cluster, options: &PlanOptions, all: &Candidates, name: &str) -> Result<usize, Invalid> {
+fn candidate_index(
+    cluster: &Cluster,
+    options: &PlanOptions,
+    all: &Candidates,
+    name: &str,
+) -> Result<usize, InvalidCommand> {
     let Some(number) = all.eligible.iter().position(|one| cluster.node_name(one.node) == name) else {
         let kept = all.excluded.iter().find(|(node, _)| cluster.node_name(*node) == name);
         let why = kept.map_or("the node no longer exists", |(_, kept)| &kept.message);
@@ -161,8 +168,10 @@ fn without_a_new_node(
     simulator: &mut Simulator<'_>,
     set: &[usize],
     nodes: &[NodeId],
-) -> Result<(), Invalid> {
-    let fit = simulator.remove(nodes).map_err(|failure| refused(context, simulator, set, Refusal::Pod(failure)))?;
+) -> Result<(), InvalidCommand> {
+    let fit = simulator
+        .simulate_removal(nodes)
+        .map_err(|failure| refusal_error(context, simulator, set, Refusal::Pod(failure)))?;
     match fit.moves.iter().find(|(_, place)| *place == Place::NewNode) {
         Some((pod, _)) => {
             let pod = context.cluster.pod_name(*pod);
@@ -177,9 +186,9 @@ fn with_a_new_node(
     simulator: &mut Simulator<'_>,
     set: &[usize],
     pool: &str,
-) -> Result<NodeClaimNeeds, Invalid> {
-    let command =
-        Command::find(context, simulator, set).map_err(|refusal| refused(context, simulator, set, refusal))?;
+) -> Result<NodeClaimNeeds, InvalidCommand> {
+    let command = Command::simulate(context, simulator, set)
+        .map_err(|refusal| refusal_error(context, simulator, set, refusal))?;
     let Some((node, replacement)) = command.fit.new_node.as_ref().zip(command.replacement.as_ref()) else {
         return Err(ValidationFailure::ReplacementChanged.because("a replacement node is no longer needed".to_owned()));
     };
@@ -197,7 +206,12 @@ fn with_a_new_node(
     Ok(node_claim::needs(context, node, replacement))
 }
 
-fn refused(context: &PlanContext<'_>, simulator: &mut Simulator<'_>, set: &[usize], refusal: Refusal) -> Invalid {
+fn refusal_error(
+    context: &PlanContext<'_>,
+    simulator: &mut Simulator<'_>,
+    set: &[usize],
+    refusal: Refusal,
+) -> InvalidCommand {
     let obstacle = obstacle(context, set, refusal, simulator);
     let reason = match refusal {
         _ if obstacle.reason == Reason::PoolLimits => ValidationFailure::PoolLimits,

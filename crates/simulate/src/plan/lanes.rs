@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::command::Refusal;
-use super::search::{SetResult, Sets};
+use super::search::{SetResult, SetSearch};
 use super::{Command, Coverage, PlanContext, Search};
 use crate::cluster::PoolKind;
 use crate::ids::PoolId;
 use crate::simulation::Simulator;
 
 /// The number of best commands that a lane retains, because some may remain valid after the overall best command.
-const KEPT: usize = 50;
+const MAX_COMMANDS: usize = 50;
 
 /// A group of candidates, and the state of its search.
 #[derive(Debug)]
@@ -20,7 +20,7 @@ pub(crate) struct Lane {
     pub(crate) place: usize,
     /// Candidate indices, in Karpenter's order.
     pub(crate) candidates: Vec<usize>,
-    search: Sets,
+    search: SetSearch,
     /// The next set to simulate, or `None` if the search is complete.
     upcoming: Option<Vec<usize>>,
     pub(crate) found: Vec<Command>,
@@ -75,7 +75,7 @@ pub(crate) fn lanes(context: &PlanContext<'_>) -> Vec<Lane> {
         lanes.push((format!("{of_pool}/{name}"), its));
     }
     let make = |(place, (name, candidates)): (usize, (String, Vec<usize>))| {
-        let mut search = Sets::new(context, &candidates);
+        let mut search = SetSearch::new(context, &candidates);
         let upcoming = search.next(context, None);
         Lane { name, place, search, upcoming, candidates, found: Vec::new(), sets: 0, refused: Vec::new() }
     };
@@ -83,24 +83,24 @@ pub(crate) fn lanes(context: &PlanContext<'_>) -> Vec<Lane> {
 }
 
 impl Lane {
-    pub(crate) fn is_over(&self) -> bool {
+    pub(crate) fn is_finished(&self) -> bool {
         self.upcoming.is_none()
     }
 
     /// Returns whether the lane still needs its first round: its prefixes, or one set if it has no prefixes.
     pub(crate) fn is_in_first_round(&self) -> bool {
-        !self.is_over() && (self.sets == 0 || self.search.is_first_part())
+        !self.is_finished() && (self.sets == 0 || self.search.is_first_strategy())
     }
 
     /// Simulates the next set.
     pub(crate) fn step(&mut self, context: &PlanContext<'_>, simulator: &mut Simulator<'_>) {
         let Some(set) = self.upcoming.take() else { return };
         self.sets += 1;
-        match Command::find(context, simulator, &set) {
+        match Command::simulate(context, simulator, &set) {
             Ok(mut command) => {
                 command.lane.clone_from(&self.name);
                 self.search.record(context, &set, SetResult::Valid);
-                self.keep(context, command);
+                self.record_command(context, command);
             }
             Err(refusal) => {
                 let answer = match refusal {
@@ -108,23 +108,23 @@ impl Lane {
                     Refusal::Price(_) | Refusal::NotWorthDisruption | Refusal::NoPoolIsReady => SetResult::NotWorthIt,
                 };
                 self.search.record(context, &set, answer);
-                self.refuse(set, refusal);
+                self.record_refusal(set, refusal);
             }
         }
         self.upcoming = self.search.next(context, self.found.first());
     }
 
-    fn keep(&mut self, context: &PlanContext<'_>, command: Command) {
+    fn record_command(&mut self, context: &PlanContext<'_>, command: Command) {
         if context.options.search == Search::Prefixes {
             // Karpenter uses the last valid set of its search, even if another set saves more.
             self.found.clear();
         }
         let place = self.found.partition_point(|other| other.compare(&command, context).is_lt());
         self.found.insert(place, command);
-        self.found.truncate(KEPT);
+        self.found.truncate(MAX_COMMANDS);
     }
 
-    fn refuse(&mut self, set: Vec<usize>, refusal: Refusal) {
+    fn record_refusal(&mut self, set: Vec<usize>, refusal: Refusal) {
         // Record every single-node failure, even if no pod caused it.
         if set.len() == 1 && !matches!(refusal, Refusal::Pod(_)) {
             return self.refused.push((set, refusal));

@@ -3,25 +3,26 @@
 use belay_core::duration;
 use jiff::Timestamp;
 
-use crate::cluster::{Cluster, NOMINATED_FOR};
+use crate::cluster::{Cluster, NOMINATION_WINDOW};
 use crate::objects::Budget;
 use crate::schedule::Schedule;
 
 /// Returns the next time at which a budget window opens or closes, or at which a `consolidateAfter`, a pod's
 /// `do-not-disrupt` duration or a nomination expires.
-pub fn next_moment(cluster: &Cluster) -> Option<Timestamp> {
+pub fn next_change_time(cluster: &Cluster) -> Option<Timestamp> {
     let now = cluster.now;
     let pools = cluster.pools.iter().filter_map(|pool| pool.object.as_ref());
     let budgets = pools.flat_map(|pool| pool.spec.disruption.budgets.iter().flatten());
-    let windows = budgets.filter_map(|budget| window(budget, now));
+    let windows = budgets.filter_map(|budget| next_window_boundary(budget, now));
     let settled = cluster.nodes.iter().filter_map(|node| node.settles_at);
-    let nominated = cluster.nodes.iter().filter_map(|node| node.nominated_for.and(now.checked_add(NOMINATED_FOR).ok()));
-    let kept = cluster.pods.iter().filter_map(|pod| pod.kept_until);
+    let nominated =
+        cluster.nodes.iter().filter_map(|node| node.nominated_for.and(now.checked_add(NOMINATION_WINDOW).ok()));
+    let kept = cluster.pods.iter().filter_map(|pod| pod.do_not_disrupt_until);
     windows.chain(settled).chain(nominated).chain(kept).filter(|moment| *moment > now).min()
 }
 
 /// Returns when the budget's open window closes, or otherwise when its next window opens.
-fn window(budget: &Budget, now: Timestamp) -> Option<Timestamp> {
+fn next_window_boundary(budget: &Budget, now: Timestamp) -> Option<Timestamp> {
     let schedule = Schedule::parse(budget.schedule.as_deref()?)?;
     let length = duration::parse(budget.duration.as_deref()?)?;
     let hit = schedule.next_after(now.checked_sub(length).ok()?)?;

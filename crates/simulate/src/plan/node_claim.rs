@@ -11,16 +11,16 @@ use crate::cluster::{Cluster, Resource};
 use crate::fresh::NewNode;
 use crate::fresh::price::Replacement;
 use crate::objects::Requirement;
-use crate::quantity::exactly;
+use crate::quantity::format_exact;
 
 /// Labels that are used in the simulation, but that the API server rejects in a NodeClaim.
 const ONLY_SIMULATED: [&str; 3] = [HOSTNAME, "karpenter.sh/registered", "karpenter.sh/initialized"];
 
 /// Domains of labels that the cloud provider sets. A value chosen by Belay would override the real one.
-const OF_PROVIDERS: [&str; 5] = ["kubernetes.io", "k8s.io", "k8s.aws", "azure.com", "karpenter.sh"];
+const PROVIDER_DOMAINS: [&str; 5] = ["kubernetes.io", "k8s.io", "k8s.aws", "azure.com", "karpenter.sh"];
 
 /// The subdomain that is reserved for administrators' labels (Kubernetes, admission plugin `NodeRestriction`).
-const OF_ADMINISTRATORS: &str = "node-restriction.kubernetes.io";
+const ADMINISTRATOR_DOMAIN: &str = "node-restriction.kubernetes.io";
 
 /// The fields that a NodeClaim needs in addition to its NodePool's template.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,37 +47,39 @@ pub(super) fn needs(context: &PlanContext<'_>, node: &NewNode, replacement: &Rep
         if ONLY_SIMULATED.contains(&key) || requirements.iter().any(|known| known.key == key) {
             continue;
         }
-        requirements.extend(requirement.written(&cluster.names).into_iter().map(|(operator, values)| Requirement {
-            key: key.to_owned(),
-            operator: operator.to_owned(),
-            values,
-            min_values: requirement.min_values,
+        requirements.extend(requirement.to_operators(&cluster.names).into_iter().map(|(operator, values)| {
+            Requirement {
+                key: key.to_owned(),
+                operator: operator.to_owned(),
+                values,
+                min_values: requirement.min_values,
+            }
         }));
-        if !cluster.offers.well_known.contains(&name) && !is_of_a_provider(key) {
-            labels.extend(requirement.any(&cluster.names).map(|value| (key.to_owned(), value)));
+        if !cluster.offers.well_known.contains(&name) && !is_provider_label(key) {
+            labels.extend(requirement.any_value(&cluster.names).map(|value| (key.to_owned(), value)));
         }
     }
     requirements.sort_by(|one, other| one.key.cmp(&other.key));
     NodeClaimNeeds { requirements, requests: requests(cluster, node, replacement), labels }
 }
 
-fn is_of_a_provider(key: &str) -> bool {
+fn is_provider_label(key: &str) -> bool {
     let Some((domain, _)) = key.split_once('/') else { return false };
     let is_below =
         |parent: &&str| domain.strip_suffix(parent).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
-    !is_below(&OF_ADMINISTRATORS) && (domain.starts_with("karpenter.") || OF_PROVIDERS.iter().any(is_below))
+    !is_below(&ADMINISTRATOR_DOMAIN) && (domain.starts_with("karpenter.") || PROVIDER_DOMAINS.iter().any(is_below))
 }
 
 /// Returns the pods' requests, plus the smallest DaemonSet overhead of any of the instance types.
 fn requests(cluster: &Cluster, node: &NewNode, replacement: &Replacement) -> BTreeMap<String, String> {
-    let carried = &cluster.offers.templates[node.template as usize].carried;
+    let carried = &cluster.offers.templates[node.template as usize].overheads;
     let amount = |(resource, asked): (usize, &i64)| {
         // Karpenter waits until the node reports each requested resource. A node never reports one that a DeviceClass backs.
-        let is_reported = !cluster.devices.by_class.contains(&Resource(resource as u16));
+        let is_reported = !cluster.devices.class_backed.contains(&Resource(resource as u16));
         let types = node.types.iter().filter(|(number, _)| replacement.types.contains(number));
         let daemons = types.map(|(_, place)| carried[*place as usize].requests[resource]).min();
         let (name, amount) = (cluster.text(cluster.resources[resource]), asked.saturating_add(daemons?));
-        (amount > 0 && is_reported).then(|| (name.to_owned(), exactly(name, amount)))
+        (amount > 0 && is_reported).then(|| (name.to_owned(), format_exact(name, amount)))
     };
     node.requests.iter().enumerate().filter_map(amount).collect()
 }

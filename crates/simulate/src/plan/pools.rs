@@ -28,9 +28,9 @@ pub struct PoolSummary {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Outcome {
     /// A command removes the node.
-    Goes,
+    Removed,
     /// The node is not a candidate, or cannot be removed even on its own.
-    Stays(Reason),
+    Blocked(Reason),
     /// The disruption budgets do not allow removing the node in addition to the plan's commands.
     NoBudget,
     /// The node receives pods from other nodes, or the search has no result for it.
@@ -41,8 +41,8 @@ impl Outcome {
     /// Returns the one-word reason why the node is not removed.
     pub const fn obstacle(self) -> &'static str {
         match self {
-            Self::Goes => "None",
-            Self::Stays(reason) => reason.as_str(),
+            Self::Removed => "None",
+            Self::Blocked(reason) => reason.as_str(),
             Self::NoBudget => "NoBudget",
             Self::Other => "Other",
         }
@@ -78,35 +78,35 @@ pub fn by_pool(cluster: &Cluster, options: &PlanOptions, plan: &Plan) -> BTreeMa
     let obstacles = plan.lanes.iter().flat_map(|lane| &lane.obstacles).filter(|one| one.nodes.len() == 1);
     let obstacles: HashMap<&str, Reason> = obstacles.map(|one| (&*one.nodes[0], one.reason)).collect();
     let goes = |candidate: &usize| going.contains(cluster.node_name(eligible[*candidate].node));
-    let mut left = context.budgets.left();
+    let mut left = context.budgets.remaining();
     left.take_all(&context, &(0..eligible.len()).filter(goes).collect::<Vec<_>>());
     let outcomes = eligible.iter().enumerate().map(|(number, candidate)| {
         let outcome = match obstacles.get(cluster.node_name(candidate.node)) {
-            _ if goes(&number) => Outcome::Goes,
-            Some(reason) => Outcome::Stays(*reason),
+            _ if goes(&number) => Outcome::Removed,
+            Some(reason) => Outcome::Blocked(*reason),
             None if left.allows(&context, number) => Outcome::Other,
             None => Outcome::NoBudget,
         };
         (candidate.node, outcome)
     });
     let mut pools: BTreeMap<PoolId, PoolSummary> = BTreeMap::new();
-    for (node, outcome) in outcomes.chain(excluded.iter().map(|(node, kept)| (*node, Outcome::Stays(kept.reason)))) {
+    for (node, outcome) in outcomes.chain(excluded.iter().map(|(node, kept)| (*node, Outcome::Blocked(kept.reason)))) {
         let node = &cluster.nodes[node];
         let Some(pool) = node.pool else { continue };
         let tally = pools.entry(pool).or_default().nodes.entry(outcome).or_default();
         tally.count += 1;
         tally.cost_per_hour += node.price.unwrap_or_default();
     }
-    for (pool, savings) in commands.iter().flat_map(|command| shares(&context, command)) {
+    for (pool, savings) in commands.iter().flat_map(|command| savings_by_pool(&context, command)) {
         pools.entry(pool).or_default().savings_per_hour += savings;
     }
     // After a timeout, it is unknown whether a pool has removable nodes.
     if plan.next_lane.is_none() {
         let mut simulator = Simulator::new(cluster);
-        simulator.limit(options.placement_limits());
-        for (&pool, summary) in pools.iter_mut().filter(|(_, summary)| !summary.nodes.contains_key(&Outcome::Goes)) {
+        simulator.set_limits(options.placement_limits());
+        for (&pool, summary) in pools.iter_mut().filter(|(_, summary)| !summary.nodes.contains_key(&Outcome::Removed)) {
             let found = closed_budget(&context, pool).or_else(|| single_blocker(&mut simulator, &excluded, pool));
-            let found = found.or_else(|| one_pod(&context, plan, pool));
+            let found = found.or_else(|| single_blocking_pod(&context, plan, pool));
             let node_pool = cluster.pool_name(pool).to_owned();
             summary.kept_by = found.map(|(by, message)| KeptBy { node_pool, by, message });
         }
@@ -122,7 +122,7 @@ pub fn by_pool(cluster: &Cluster, options: &PlanOptions, plan: &Plan) -> BTreeMa
 }
 
 /// Splits a command's savings among the pools of its nodes, in proportion to node prices.
-fn shares(context: &PlanContext<'_>, command: &CommandReport) -> Vec<(PoolId, f64)> {
+fn savings_by_pool(context: &PlanContext<'_>, command: &CommandReport) -> Vec<(PoolId, f64)> {
     let is_its = |name: &str| command.nodes.binary_search_by(|node| node.as_str().cmp(name)).is_ok();
     let its = context.candidates.iter().filter(|candidate| is_its(context.cluster.node_name(candidate.node)));
     let prices: Vec<(PoolId, f64)> = its.filter_map(|candidate| Some((candidate.pool, candidate.price?))).collect();
@@ -135,8 +135,8 @@ fn shares(context: &PlanContext<'_>, command: &CommandReport) -> Vec<(PoolId, f6
 /// Returns the blocker and message if disruption budgets block all of the pool's candidates.
 fn closed_budget(context: &PlanContext<'_>, pool: PoolId) -> Option<(String, String)> {
     let its: Vec<usize> = (0..context.candidates.len()).filter(|one| context.candidates[*one].pool == pool).collect();
-    let left = context.budgets.left();
-    let limit = context.budgets.of(context, &its).into_iter().find(|limit| limit.left == 0)?;
+    let left = context.budgets.remaining();
+    let limit = context.budgets.limits_for(context, &its).into_iter().find(|limit| limit.left == 0)?;
     let by = format!("the budget of {}", context.cluster.pool_name(pool));
     its.iter().all(|one| !left.allows(context, *one)).then(|| (by, limit.because.clone()))
 }
@@ -154,7 +154,7 @@ fn single_blocker(
         let is_new = |by: &&String| is_keeper && found.is_none_or(|(known, _)| known != *by);
         let Some(by) = kept.by.as_ref().filter(is_new) else { continue };
         let saves = |fit: Fit| fit.new_node.is_none_or(|new| replace(cluster, &[*node], &new, false).is_ok());
-        if simulator.remove(&[*node]).is_ok_and(saves) && found.replace((by, &kept.message)).is_some() {
+        if simulator.simulate_removal(&[*node]).is_ok_and(saves) && found.replace((by, &kept.message)).is_some() {
             return None;
         }
     }
@@ -162,7 +162,7 @@ fn single_blocker(
 }
 
 /// Returns the pod that caused every set of the pool's nodes to fail, if there is one.
-fn one_pod(context: &PlanContext<'_>, plan: &Plan, pool: PoolId) -> Option<(String, String)> {
+fn single_blocking_pod(context: &PlanContext<'_>, plan: &Plan, pool: PoolId) -> Option<(String, String)> {
     let its = context.candidates.iter().filter(|candidate| candidate.pool == pool);
     let its: BTreeSet<&str> = its.map(|candidate| context.cluster.node_name(candidate.node)).collect();
     let obstacles = plan.lanes.iter().flat_map(|lane| &lane.obstacles);

@@ -9,14 +9,14 @@ use crate::ids::NodeId;
 /// Totals of each resource. They are `i128` because bytes are stored in thousandths, and cluster-wide sums overflow
 /// 64 bits.
 #[derive(Debug)]
-pub(crate) struct Room {
+pub(crate) struct SpareCapacity {
     /// The free capacity of all nodes, plus that of one new node.
     left: Vec<i128>,
     /// The capacity lost by removing each candidate: its free capacity, plus the requests of its pods that move.
     lost: Vec<Box<[i128]>>,
 }
 
-impl Room {
+impl SpareCapacity {
     pub(crate) fn new(cluster: &Cluster, candidates: &[Candidate]) -> Self {
         let width = cluster.resources.len();
         // Each resource's maximum can come from a different instance type. This can overestimate, but never underestimates.
@@ -41,10 +41,10 @@ impl Room {
     }
 
     /// Returns the capacity that remains after removing these candidates.
-    pub(crate) fn beside(&self, set: &[usize]) -> RemainingRoom<'_> {
-        let mut beside = RemainingRoom { room: self, left: self.left.clone() };
+    pub(crate) fn after_removing(&self, set: &[usize]) -> RemainingCapacity<'_> {
+        let mut beside = RemainingCapacity { room: self, left: self.left.clone() };
         for candidate in set {
-            beside.lose(*candidate);
+            beside.subtract(*candidate);
         }
         beside
     }
@@ -52,12 +52,12 @@ impl Room {
 
 /// The spare capacity after removing some candidates.
 #[derive(Clone, Debug)]
-pub(crate) struct RemainingRoom<'a> {
-    room: &'a Room,
+pub(crate) struct RemainingCapacity<'a> {
+    room: &'a SpareCapacity,
     left: Vec<i128>,
 }
 
-impl RemainingRoom<'_> {
+impl RemainingCapacity<'_> {
     /// Returns whether there is enough capacity to remove this candidate too.
     pub(crate) fn allows(&self, candidate: usize) -> bool {
         self.left.iter().zip(&self.room.lost[candidate]).all(|(left, lost)| left >= lost)
@@ -67,12 +67,12 @@ impl RemainingRoom<'_> {
     pub(crate) fn take(&mut self, candidate: usize) -> bool {
         let is_allowed = self.allows(candidate);
         if is_allowed {
-            self.lose(candidate);
+            self.subtract(candidate);
         }
         is_allowed
     }
 
-    fn lose(&mut self, candidate: usize) {
+    fn subtract(&mut self, candidate: usize) {
         self.left.iter_mut().zip(&self.room.lost[candidate]).for_each(|(left, lost)| *left -= lost);
     }
 }

@@ -10,13 +10,13 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use super::budget::Left;
+use super::budget::RemainingBudget;
 use super::command::{Command, Score};
 use super::{PlanContext, Search, balanced};
 use crate::ids::{NodeId, PoolId};
 
 /// Lanes with up to this many candidates are searched exhaustively, which takes about 1,000 sets.
-const FEW: usize = 10;
+const MAX_EXHAUSTIVE_CANDIDATES: usize = 10;
 
 /// Karpenter's largest prefix: the first candidate and 100 more.
 const LARGEST_PREFIX: usize = 101;
@@ -29,10 +29,10 @@ const MAX_FAILURES_IN_A_ROW: usize = 32;
 
 /// [`ANCHORS`] and [`MAX_FAILURES_IN_A_ROW`] are divided by `1 + candidates / LARGE_LANE_STEP`. In a large lane, each
 /// simulation is slower and a single node matters less.
-const MANY: usize = 500;
+const LARGE_LANE_STEP: usize = 500;
 
 /// After a failure, a shrinking set drops one extra node for every this many nodes.
-const SHARE: usize = 64;
+const SHRINK_DIVISOR: usize = 64;
 
 /// The result of simulating a set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,8 +47,8 @@ pub(crate) enum SetResult {
 
 /// The generator of one lane's sets.
 #[derive(Debug)]
-pub(crate) struct Sets {
-    parts: VecDeque<Part>,
+pub(crate) struct SetSearch {
+    parts: VecDeque<Strategy>,
     /// Whether the first strategy is still running.
     is_first: bool,
     /// The results of simulated sets, keyed by sorted candidate indices.
@@ -57,7 +57,7 @@ pub(crate) struct Sets {
 
 /// A way to generate a sequence of sets.
 #[derive(Debug)]
-enum Part {
+enum Strategy {
     /// A binary search for the longest removable prefix of a list.
     Prefixes { of: Vec<usize>, least: usize, most: usize },
     /// Each candidate on its own.
@@ -75,7 +75,7 @@ enum Part {
 struct Growing {
     set: Vec<usize>,
     /// The budgets that remain after removing the set.
-    left: Left,
+    left: RemainingBudget,
     /// The candidates that have not been tried with the set yet, in order.
     rest: Vec<usize>,
     /// The number of candidates to add in the next attempt.
@@ -83,7 +83,7 @@ struct Growing {
     /// The candidates added in the current attempt.
     tried: Vec<usize>,
     /// The number of failures since the set last grew. The search stops when it reaches `patience`.
-    in_vain: usize,
+    failures: usize,
     patience: usize,
 }
 
@@ -91,13 +91,13 @@ impl Growing {
     fn new(context: &PlanContext<'_>, order: &[usize], anchor: usize, patience: usize) -> Self {
         let mut rest = order.to_vec();
         let first = rest.remove(anchor);
-        let mut left = context.budgets.left();
+        let mut left = context.budgets.remaining();
         left.take(context, first);
-        Self { set: vec![first], left, rest, step: 1, tried: Vec::new(), in_vain: 0, patience }
+        Self { set: vec![first], left, rest, step: 1, tried: Vec::new(), failures: 0, patience }
     }
 
     fn next(&mut self, context: &PlanContext<'_>) -> Option<Vec<usize>> {
-        let (mut left, mut beside) = (self.left.clone(), context.room.beside(&self.set));
+        let (mut left, mut beside) = (self.left.clone(), context.room.after_removing(&self.set));
         // Permanently drop candidates that exceed the remaining budget or capacity.
         self.rest.retain(|candidate| left.allows(context, *candidate) && beside.allows(*candidate));
         let mut goes =
@@ -109,8 +109,8 @@ impl Growing {
     fn record(&mut self, context: &PlanContext<'_>, answer: SetResult) {
         if let SetResult::Stuck(stuck) = answer {
             let is_stuck = |candidate: &usize| Some(context.candidates[*candidate].node) == stuck;
-            self.in_vain += 1;
-            if self.in_vain == self.patience || (self.set.len() == 1 && self.set.iter().any(is_stuck)) {
+            self.failures += 1;
+            if self.failures == self.patience || (self.set.len() == 1 && self.set.iter().any(is_stuck)) {
                 self.rest.clear();
             } else if let Some(place) = self.rest.iter().position(|one| is_stuck(one) && self.tried.contains(one)) {
                 self.rest.remove(place);
@@ -125,40 +125,40 @@ impl Growing {
         self.rest.retain(|candidate| !self.tried.contains(candidate));
         self.set.append(&mut self.tried);
         self.step *= 2;
-        self.in_vain = 0;
+        self.failures = 0;
     }
 }
 
-impl Sets {
+impl SetSearch {
     pub(crate) fn new(context: &PlanContext<'_>, candidates: &[usize]) -> Self {
-        let left = context.budgets.left();
-        let open = left.clone().first_of(context, candidates.iter().copied());
-        let mut parts = VecDeque::from([Part::prefixes(open)]);
+        let left = context.budgets.remaining();
+        let open = left.clone().select_allowed(context, candidates.iter().copied());
+        let mut parts = VecDeque::from([Strategy::prefixes(open)]);
         let only_prefixes = context.options.search == Search::Prefixes;
         // Skip candidates whose budget is exhausted.
         let mut allowed: Vec<usize> =
             candidates.iter().copied().filter(|candidate| left.allows(context, *candidate)).collect();
         if only_prefixes {
             let worth_it = |candidate: &usize| balanced::could_approve(context, *candidate);
-            let in_turn = in_turn(context, &allowed).into_iter().filter(worth_it).collect();
-            parts.push_back(Part::Singles { of: in_turn, until_found: true });
+            let in_turn = interleave_pools(context, &allowed).into_iter().filter(worth_it).collect();
+            parts.push_back(Strategy::Singles { of: in_turn, until_found: true });
         } else {
-            parts.push_back(Part::Singles { of: allowed.iter().copied().collect(), until_found: false });
+            parts.push_back(Strategy::Singles { of: allowed.iter().copied().collect(), until_found: false });
             let pools = by_pool(context, &allowed);
             if pools.len() > 1 {
-                let own = pools.into_iter().map(|(_, its)| left.clone().first_of(context, its));
-                parts.extend(own.map(Part::prefixes));
+                let own = pools.into_iter().map(|(_, its)| left.clone().select_allowed(context, its));
+                parts.extend(own.map(Strategy::prefixes));
             }
-            if allowed.len() <= FEW {
-                parts.push_back(Part::all(context, &allowed));
+            if allowed.len() <= MAX_EXHAUSTIVE_CANDIDATES {
+                parts.push_back(Strategy::all(context, &allowed));
             } else {
-                parts.extend(further(context, &mut allowed));
+                parts.extend(heuristic_strategies(context, &mut allowed));
             }
         }
         Self { parts, is_first: true, known: HashMap::new() }
     }
 
-    pub(crate) fn is_first_part(&self) -> bool {
+    pub(crate) fn is_first_strategy(&self) -> bool {
         self.is_first
     }
 
@@ -189,12 +189,12 @@ impl Sets {
         }
         // Karpenter only tries single nodes if it finds no multi-node command.
         if answer == SetResult::Valid && context.options.search == Search::Prefixes {
-            self.parts.retain(|part| !matches!(part, Part::Singles { .. }));
+            self.parts.retain(|part| !matches!(part, Strategy::Singles { .. }));
         }
     }
 }
 
-impl Part {
+impl Strategy {
     fn prefixes(of: Vec<usize>) -> Self {
         let most = of.len().min(LARGEST_PREFIX);
         Self::Prefixes { of, least: 2, most }
@@ -206,7 +206,7 @@ impl Part {
                 let its = candidates.iter().enumerate().filter(|(place, _)| bits & (1 << place) != 0);
                 its.map(|(_, candidate)| *candidate).collect::<Vec<_>>()
             })
-            .filter(|set| set.len() > 1 && context.budgets.left().take_all(context, set))
+            .filter(|set| set.len() > 1 && context.budgets.remaining().take_all(context, set))
             .map(|set| (Score::at_best(context, &set), set))
             .collect();
         sets.sort_by_cached_key(|(score, set)| (*score, context.names(set)));
@@ -252,10 +252,10 @@ impl Part {
             Self::Shrinking { set } => match answer {
                 SetResult::Valid => set.clear(),
                 SetResult::Stuck(Some(node)) if set.iter().any(|one| context.candidates[*one].node == node) => {
-                    set.truncate(set.len() - set.len() / SHARE);
+                    set.truncate(set.len() - set.len() / SHRINK_DIVISOR);
                     set.retain(|candidate| context.candidates[*candidate].node != node);
                 }
-                SetResult::Stuck(_) | SetResult::NotWorthIt => set.truncate(set.len() - 1 - set.len() / SHARE),
+                SetResult::Stuck(_) | SetResult::NotWorthIt => set.truncate(set.len() - 1 - set.len() / SHRINK_DIVISOR),
             },
             Self::Growing(growing) => growing.record(context, answer),
         }
@@ -263,7 +263,7 @@ impl Part {
 }
 
 /// Returns the shrinking and growing strategies for a lane that is too large to search exhaustively.
-fn further(context: &PlanContext<'_>, candidates: &mut [usize]) -> Vec<Part> {
+fn heuristic_strategies(context: &PlanContext<'_>, candidates: &mut [usize]) -> Vec<Strategy> {
     let mut orders = vec![candidates.to_vec()];
     let of = |candidate: &usize| &context.candidates[*candidate];
     let price = |candidate: &usize| of(candidate).price.unwrap_or(0.0);
@@ -273,15 +273,16 @@ fn further(context: &PlanContext<'_>, candidates: &mut [usize]) -> Vec<Part> {
     candidates.sort_by(|one, other| of(one).disruption.total_cmp(&of(other).disruption));
     orders.push(candidates.to_vec());
     let shrinking = orders.iter().map(|order| {
-        let mut set = context.budgets.left().first_of(context, order.iter().copied());
-        let mut beside = context.room.beside(&[]);
+        let mut set = context.budgets.remaining().select_allowed(context, order.iter().copied());
+        let mut beside = context.room.after_removing(&[]);
         set.retain(|candidate| beside.take(*candidate));
-        Part::Shrinking { set }
+        Strategy::Shrinking { set }
     });
-    let share = 1 + candidates.len() / MANY;
+    let share = 1 + candidates.len() / LARGE_LANE_STEP;
     let (anchors, patience) = ((ANCHORS / share).max(1), (MAX_FAILURES_IN_A_ROW / share).max(1));
     let growing = orders.iter().flat_map(|order| {
-        (0..anchors.min(order.len())).map(move |anchor| Part::Growing(Growing::new(context, order, anchor, patience)))
+        (0..anchors.min(order.len()))
+            .map(move |anchor| Strategy::Growing(Growing::new(context, order, anchor, patience)))
     });
     shrinking.chain(growing).collect()
 }
@@ -296,7 +297,7 @@ fn by_pool(context: &PlanContext<'_>, candidates: &[usize]) -> Vec<(PoolId, Vec<
 }
 
 /// Interleaves the candidates of all pools (`singlenodeconsolidation.go`, `shuffleCandidates`).
-fn in_turn(context: &PlanContext<'_>, candidates: &[usize]) -> Vec<usize> {
+fn interleave_pools(context: &PlanContext<'_>, candidates: &[usize]) -> Vec<usize> {
     let pools = by_pool(context, candidates);
     let longest = pools.iter().map(|(_, its)| its.len()).max().unwrap_or_default();
     (0..longest).flat_map(|turn| pools.iter().filter_map(move |(_, its)| its.get(turn).copied())).collect()

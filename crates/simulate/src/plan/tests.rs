@@ -18,7 +18,7 @@ use crate::reason::Reason;
 use crate::testing::Scene;
 
 /// Creates two pools of two nodes each, in candidate order a1, b1, a2, b2. The pod on b1 is pinned to its node.
-fn between_pools() -> Scene {
+fn interleaved_pools() -> Scene {
     let stays = json!({"spec": {"nodeSelector": {"kubernetes.io/hostname": "b1"}}});
     Scene::default()
         .pool("a", &json!({}))
@@ -60,7 +60,7 @@ fn by_pool() -> PlanOptions {
 }
 
 #[track_caller]
-fn assert_says(plan: &Plan, words: &str) {
+fn assert_diagnosis_contains(plan: &Plan, words: &str) {
     assert!(plan.diagnosis.iter().any(|sentence| sentence.contains(words)), "{words}: {:#?}", plan.diagnosis);
 }
 
@@ -73,8 +73,8 @@ fn lane<'a>(plan: &'a Plan, name: &str) -> &'a LaneReport {
 }
 
 #[test]
-fn a_lane_finds_what_an_obstacle_of_another_pool_hides() {
-    let scene = between_pools();
+fn pool_lane_finds_set_hidden_by_obstacle_in_other_pool() {
+    let scene = interleaved_pools();
     let prefixes = PlanOptions { search: Search::Prefixes, ..PlanOptions::default() };
     // Karpenter tries a1 with b1, which cannot be removed, and then single nodes.
     assert_eq!(nodes(&scene.plan(&prefixes)), ["a1"]);
@@ -87,14 +87,14 @@ fn a_lane_finds_what_an_obstacle_of_another_pool_hides() {
 }
 
 #[test]
-fn a_pod_that_has_no_place_is_named_with_the_reason() {
-    let plan = between_pools().plan(&PlanOptions { coverage: Coverage::NodePool, ..PlanOptions::default() });
+fn unschedulable_pod_is_reported_with_reason() {
+    let plan = interleaved_pools().plan(&PlanOptions { coverage: Coverage::NodePool, ..PlanOptions::default() });
     let obstacle = lane(&plan, "NodePool/b").obstacles.iter().find(|one| one.nodes == ["b1"]).unwrap();
     assert_eq!((obstacle.pod.as_deref(), obstacle.reason), (Some("shop/x-2"), Reason::NodeAffinity), "{obstacle:?}");
 }
 
 #[test]
-fn the_last_nodes_stay_when_the_others_are_full() {
+fn removal_stops_when_remaining_nodes_are_full() {
     let mut scene = Scene::default().pool("a", &json!({}));
     for number in 1..=4 {
         scene = scene.node(&format!("n{number}"), "a", &json!({})).pod(
@@ -112,7 +112,7 @@ fn the_last_nodes_stay_when_the_others_are_full() {
 }
 
 #[test]
-fn a_set_never_holds_more_nodes_than_the_budget_leaves() {
+fn command_never_exceeds_disruption_budget() {
     for (candidates, budget) in [(5, 2), (6, 3)] {
         let mut scene =
             Scene::default().pool("a", &json!({"spec": {"disruption": {"budgets": [{"nodes": budget.to_string()}]}}}));

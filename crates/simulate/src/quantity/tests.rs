@@ -3,7 +3,7 @@ use proptest::prelude::*;
 use super::*;
 
 #[test]
-fn amounts_are_read_as_kubernetes_reads_them() {
+fn parse_matches_kubernetes() {
     let table = [
         ("0", Some(0)),
         ("500m", Some(500)),
@@ -43,7 +43,7 @@ fn amounts_are_read_as_kubernetes_reads_them() {
 }
 
 #[test]
-fn a_part_of_one_is_rounded_up() {
+fn units_round_up() {
     for (milli, units) in [(0, 0), (1, 1), (1000, 1), (1001, 2), (-1, 0), (-1000, -1)] {
         assert_eq!(Quantity::from_milli(milli).units(), units, "{milli}");
     }

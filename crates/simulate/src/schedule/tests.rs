@@ -5,7 +5,7 @@ fn at(text: &str) -> Timestamp {
 }
 
 #[test]
-fn the_next_hit_is_later_than_the_time_that_is_asked_about() {
+fn next_occurrence_is_strictly_later() {
     let table = [
         ("0 9 * * *", "2026-12-24T08:59:59Z", "2026-12-24T09:00:00Z"),
         ("0 9 * * *", "2026-12-24T09:00:00Z", "2026-12-25T09:00:00Z"),
@@ -25,7 +25,7 @@ fn the_next_hit_is_later_than_the_time_that_is_asked_about() {
 }
 
 #[test]
-fn a_window_is_open_from_its_hit_on_and_closed_when_its_time_is_over() {
+fn window_includes_start_and_excludes_end() {
     let hours = SignedDuration::from_hours;
     let table = [
         ("0 9 * * *", hours(8), "2026-12-24T08:59:59.999Z", false),
@@ -36,12 +36,12 @@ fn a_window_is_open_from_its_hit_on_and_closed_when_its_time_is_over() {
         ("0 0 30 2 *", hours(1), "2026-12-24T08:59:59Z", true),
     ];
     for (schedule, length, now, open) in table {
-        assert_eq!(Schedule::parse(schedule).unwrap().is_open(length, at(now)), open, "{schedule} at {now}");
+        assert_eq!(Schedule::parse(schedule).unwrap().is_active(length, at(now)), open, "{schedule} at {now}");
     }
 }
 
 #[test]
-fn what_karpenter_cannot_read_is_no_schedule() {
+fn parse_rejects_what_karpenter_rejects() {
     for text in [
         "",
         "* * * *",

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use super::Simulator;
 use crate::cluster::Cluster;
 use crate::cluster::claims::{
-    ClaimKind, ClaimState, Held, HeldDevices, MOST_RESERVATIONS, PodClaims, Reachable, Unallocated,
+    AllocatedClaim, AllocatedDevices, ClaimKind, ClaimState, MAX_RESERVATIONS, PodClaims, Reachable, Unallocated,
 };
 use crate::cluster::expression::Expression;
-use crate::devices::{Allocation, Reach, Refusal, Usage};
+use crate::devices::{Allocation, AllocationError, Reach, Usage};
 use crate::fresh::NewNode;
 use crate::ids::{NodeId, PodId};
 use crate::node_set::NodeSet;
 
 /// A placed pod's allocation for each of its claims. `None` for an extended resource that the node advertises itself.
-pub(crate) type Grant = Box<[Option<Arc<Held>>]>;
+pub(crate) type Grant = Box<[Option<Arc<AllocatedClaim>>]>;
 
 /// The current device allocations.
 #[derive(Debug)]
@@ -27,10 +27,10 @@ pub(super) struct Claims {
 /// An entry in the undo log.
 #[derive(Debug)]
 enum Change {
-    Took(Arc<Held>),
-    Released(Arc<Held>),
+    Allocated(Arc<AllocatedClaim>),
+    Released(Arc<AllocatedClaim>),
     /// The previous state of the claim at this index.
-    Was(usize, ClaimState),
+    PreviousState(usize, ClaimState),
 }
 
 impl Claims {
@@ -43,7 +43,7 @@ impl Claims {
     ///
     /// A shared claim remains allocated even if all of its pods move, because they may be replaced one at a time.
     pub(super) fn release(&mut self, cluster: &Cluster, pod: PodId) {
-        for number in cluster.pods[pod].holds.iter().map(|number| *number as usize) {
+        for number in cluster.pods[pod].reserved_claims.iter().map(|number| *number as usize) {
             let is_alone = cluster.devices.claims[number].reservations == 1;
             let state = self.change(number);
             state.reservations = state.reservations.saturating_sub(1);
@@ -65,7 +65,7 @@ impl Claims {
                 self.states[number as usize].held = Some(Arc::clone(held));
             }
             self.count(cluster, held, true);
-            self.changes.push(Change::Took(Arc::clone(held)));
+            self.changes.push(Change::Allocated(Arc::clone(held)));
         }
     }
 
@@ -75,42 +75,42 @@ impl Claims {
     }
 
     fn change(&mut self, number: usize) -> &mut ClaimState {
-        self.changes.push(Change::Was(number, self.states[number].clone()));
+        self.changes.push(Change::PreviousState(number, self.states[number].clone()));
         &mut self.states[number]
     }
 
-    fn count(&mut self, cluster: &Cluster, held: &Held, is_taken: bool) {
+    fn count(&mut self, cluster: &Cluster, held: &AllocatedClaim, is_taken: bool) {
         match &held.devices {
-            HeldDevices::Live(allocation) if is_taken => self.usage.take(&cluster.devices.inventory, allocation),
-            HeldDevices::Live(allocation) => self.usage.release(&cluster.devices.inventory, allocation),
+            AllocatedDevices::Live(allocation) if is_taken => self.usage.take(&cluster.devices.inventory, allocation),
+            AllocatedDevices::Live(allocation) => self.usage.release(&cluster.devices.inventory, allocation),
             // A new node's devices are tracked with that node.
-            HeldDevices::Fresh { .. } => {}
+            AllocatedDevices::OnNewNode { .. } => {}
         }
     }
 
     pub(super) fn undo(&mut self, cluster: &Cluster) {
         while let Some(change) = self.changes.pop() {
             match change {
-                Change::Took(held) => self.count(cluster, &held, false),
+                Change::Allocated(held) => self.count(cluster, &held, false),
                 Change::Released(held) => self.count(cluster, &held, true),
-                Change::Was(number, state) => self.states[number] = state,
+                Change::PreviousState(number, state) => self.states[number] = state,
             }
         }
     }
 
     /// Discards the undo log, which makes the changes permanent.
-    pub(super) fn keep(&mut self) {
+    pub(super) fn commit(&mut self) {
         self.changes.clear();
     }
 
     /// Retains the nodes that can access the pod's allocated claims and whose device usage is known.
-    pub(super) fn keep_reachable(&self, cluster: &Cluster, open: &mut NodeSet, claims: &PodClaims) {
+    pub(super) fn retain_reachable(&self, cluster: &Cluster, open: &mut NodeSet, claims: &PodClaims) {
         open.subtract(&cluster.devices.unknown);
         for state in claims.shared().map(|(_, number)| &self.states[number]) {
-            if state.reservations >= MOST_RESERVATIONS {
+            if state.reservations >= MAX_RESERVATIONS {
                 open.clear();
             }
-            state.held.iter().flat_map(|held| &held.reach).for_each(|reach| open.keep(&reach.nodes));
+            state.held.iter().flat_map(|held| &held.reach).for_each(|reach| open.intersect_with(&reach.nodes));
         }
     }
 
@@ -121,7 +121,7 @@ impl Claims {
         claims: &PodClaims,
         node: NodeId,
         unallocated: &mut Unallocated,
-    ) -> Result<Vec<Allocation>, Refusal> {
+    ) -> Result<Vec<Allocation>, AllocationError> {
         unallocated.collect(claims, &self.states, &cluster.allocatables[node]);
         cluster.devices.inventory.allocate(&cluster.devices.catalog, &self.usage, node.raw(), &unallocated.specs)
     }
@@ -137,12 +137,13 @@ impl Claims {
 impl<'a> Simulator<'a> {
     /// Returns a pod's claims, if it has any.
     pub(crate) fn claims_of(&self, pod: PodId) -> Option<&'a PodClaims> {
-        self.cluster.pods[pod].devices.map(|number| &self.cluster.devices.of_pods[number as usize])
+        self.cluster.pods[pod].devices.map(|number| &self.cluster.devices.pod_claims[number as usize])
     }
 
     /// Returns whether the pod has ResourceClaims, and not only extended resources that a DeviceClass could back.
     pub(super) fn has_claims(&self, pod: PodId) -> bool {
-        !self.cluster.pods[pod].holds.is_empty() || self.claims_of(pod).is_some_and(PodClaims::are_named)
+        !self.cluster.pods[pod].reserved_claims.is_empty()
+            || self.claims_of(pod).is_some_and(PodClaims::has_explicit_claims)
     }
 
     /// Allocates a pod's devices on a node that is known to have them.
@@ -154,7 +155,7 @@ impl<'a> Simulator<'a> {
         for (place, allocation) in unallocated.places.into_iter().zip(allocations) {
             let is_shared = matches!(claims.all[place].kind, ClaimKind::Shared(_));
             let reach = is_shared.then(|| reachable(cluster, &allocation)).flatten();
-            grant[place] = Some(Arc::new(Held { devices: HeldDevices::Live(allocation), reach }));
+            grant[place] = Some(Arc::new(AllocatedClaim { devices: AllocatedDevices::Live(allocation), reach }));
         }
         self.claims.grant(cluster, claims, &grant);
         self.grants.push((pod, grant));
@@ -168,9 +169,9 @@ impl<'a> Simulator<'a> {
             let is_shared = matches!(claims.all[place].kind, ClaimKind::Shared(_));
             let reach = cluster.host.filter(|_| is_shared).map(|host| Reachable {
                 nodes: cluster.selection.none(),
-                terms: vec![[Expression::one_of(host, node.name)].into()],
+                terms: vec![[Expression::equals_interned(host, node.name)].into()],
             });
-            *held = Some(Arc::new(Held { devices: HeldDevices::Fresh { pod, place }, reach }));
+            *held = Some(Arc::new(AllocatedClaim { devices: AllocatedDevices::OnNewNode { pod, place }, reach }));
         }
         self.claims.grant(cluster, claims, &grant);
         self.grants.push((pod, grant));
@@ -182,12 +183,12 @@ fn reachable(cluster: &Cluster, allocation: &Allocation) -> Option<Reachable> {
     match cluster.devices.inventory.reach(allocation) {
         Reach::Everywhere => None,
         Reach::Node(node) => Some(Reachable {
-            nodes: NodeSet::of(cluster.nodes.len(), |other| other == NodeId::from_raw(node)),
+            nodes: NodeSet::from_fn(cluster.nodes.len(), |other| other == NodeId::from_raw(node)),
             terms: Vec::new(),
         }),
         Reach::Selector(selector) => {
             let terms: Vec<_> = selector.node_selector_terms.iter().map(|term| cluster.devices.term(term)).collect();
-            Some(Reachable::of(&cluster.names, &cluster.selection, &terms))
+            Some(Reachable::from_terms(&cluster.names, &cluster.selection, &terms))
         }
     }
 }

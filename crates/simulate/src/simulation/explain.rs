@@ -1,37 +1,37 @@
 //! Explains in one sentence why a plan cannot place a pod.
 
-use super::refusals::ORDER;
+use super::refusals::FILTER_ORDER;
 use super::{Level, Place, Simulator};
 use crate::cluster::Pod;
-use crate::fresh::Refusal;
+use crate::fresh::NewNodeError;
 use crate::ids::{NodeId, PodId};
 use crate::node_set::NodeSet;
-use crate::reason::{Reason, Why};
+use crate::reason::{Reason, ReasonDetail};
 
 impl Simulator<'_> {
     /// Explains why a pod cannot be placed in the current state. A reason that is the only obstacle on some node is
     /// preferred to the most common reason.
-    pub(super) fn why(&mut self, pod: PodId) -> Why {
+    pub(super) fn explain_pod(&mut self, pod: PodId) -> ReasonDetail {
         let of = &self.cluster.pods[pod];
         if self.has_claims(pod) && self.bounds.keeps_claims {
             let message = "the pod has ResourceClaims, and Karpenter does not move such pods (search: Prefixes)".into();
-            return Why { reason: Reason::Devices, message };
+            return ReasonDetail { reason: Reason::Devices, message };
         }
-        if let Some(why) = self.lacks_an_object(pod) {
+        if let Some(why) = self.unresolved_dependency(pod) {
             return why;
         }
         // A pod on the new node did not have to relax its preferences.
         let is_on_new_node = self.placed.iter().any(|(other, place)| *other == pod && *place == Place::NewNode);
         let levels = self.levels_of(of.shape);
         let Some(level) = (if is_on_new_node { levels.first() } else { levels.last() }) else {
-            return Why { reason: Reason::Resources, message: String::new() };
+            return ReasonDetail { reason: Reason::Resources, message: String::new() };
         };
         let is_preference = is_on_new_node && levels.len() > 1;
         let refusals = self.refusals(pod, level);
-        if let Some(why) = self.held_back(of, &refusals) {
+        if let Some(why) = self.blocking_plan_rule(of, &refusals) {
             return why;
         }
-        let mut nodes: Vec<NodeId> = self.takes_all.iter().collect();
+        let mut nodes: Vec<NodeId> = self.accepts_any_pod.iter().collect();
         // If the pod selects specific nodes, explain only those, however many other nodes exist.
         if nodes.iter().any(|node| level.open.contains(*node)) {
             nodes.retain(|node| {
@@ -40,46 +40,49 @@ impl Simulator<'_> {
         }
         let of_node =
             |node: NodeId| refusals.iter().filter(move |(_, open)| !open.contains(node)).map(|(reason, _)| *reason);
-        let (mut alone, mut first) = ([0; ORDER.len()], [0; ORDER.len()]);
+        let (mut alone, mut first) = ([0; FILTER_ORDER.len()], [0; FILTER_ORDER.len()]);
         for node in &nodes {
             let mut reasons = of_node(*node);
             let Some(reason) = reasons.next() else { continue };
-            let place = ORDER.iter().position(|other| *other == reason).unwrap_or_default();
+            let place = FILTER_ORDER.iter().position(|other| *other == reason).unwrap_or_default();
             first[place] += 1;
             alone[place] += u32::from(reasons.next().is_none());
         }
         let counts = if alone.iter().any(|count| *count > 0) { alone } else { first };
         let most = counts.iter().copied().max().unwrap_or_default();
-        let reason =
-            ORDER.iter().zip(counts).find(|(_, count)| *count == most).map_or(Reason::Resources, |(reason, _)| *reason);
+        let reason = FILTER_ORDER
+            .iter()
+            .zip(counts)
+            .find(|(_, count)| *count == most)
+            .map_or(Reason::Resources, |(reason, _)| *reason);
         let among: Vec<NodeId> = nodes
             .into_iter()
             .filter(|node| of_node(*node).next() == Some(reason) && (counts != alone || of_node(*node).count() == 1))
             .collect();
-        let mut message = self.words(pod, reason, &among);
-        if self.is_karpenters
+        let mut message = self.refusal_message(pod, reason, &among);
+        if self.uses_karpenter_rules
             && !is_on_new_node
             && (among.is_empty() || reason == Reason::Resources)
             && let Some((reason, pools)) = self.why_no_pool(pod, level, among.is_empty())
         {
-            return Why { reason, message: format!("{message}, and {pools}") };
+            return ReasonDetail { reason, message: format!("{message}, and {pools}") };
         }
-        if is_preference && !self.is_rule(pod, reason, &among) {
+        if is_preference && !self.is_hard_constraint(pod, reason, &among) {
             message.push_str(" (a preference, which is treated as required because a new node can satisfy it)");
         }
-        Why { reason, message }
+        ReasonDetail { reason, message }
     }
 
     /// Returns the planning rule that excludes a node on which kube-scheduler would accept the pod.
-    fn held_back(&self, pod: &Pod, refusals: &[(Reason, NodeSet)]) -> Option<Why> {
-        let mut open = self.takes_some.clone();
+    fn blocking_plan_rule(&self, pod: &Pod, refusals: &[(Reason, NodeSet)]) -> Option<ReasonDetail> {
+        let mut open = self.accepts_pending_pods.clone();
         for (_, left) in refusals {
-            open.keep(left);
+            open.intersect_with(left);
         }
         open.iter().find_map(|node| {
             let (reason, but) = if self.own_pool(pod).is_some_and(|own| !own.contains(node)) {
                 (Reason::NodeAffinity, "in another pool (destinations: NodePool)")
-            } else if !self.takes_all.contains(node) {
+            } else if !self.accepts_any_pod.contains(node) {
                 (Reason::Unschedulable, "still within its consolidateAfter period")
             } else if self.bounds.avoided.as_ref().is_some_and(|avoided| avoided.contains(node)) {
                 (Reason::Unschedulable, "empty, and Karpenter may be about to remove it")
@@ -87,7 +90,7 @@ impl Simulator<'_> {
                 return None;
             };
             let node = self.cluster.node_name(node);
-            Some(Why { reason, message: format!("the pod fits on {node}, but that node is {but}") })
+            Some(ReasonDetail { reason, message: format!("the pod fits on {node}, but that node is {but}") })
         })
     }
 
@@ -97,27 +100,29 @@ impl Simulator<'_> {
         let pool = self.cluster.offers.templates[template as usize].pool;
         let pool = self.cluster.text(self.cluster.pools[pool].name);
         Some(match refusal {
-            Refusal::PoolLimits => {
+            NewNodeError::PoolLimits => {
                 (Reason::PoolLimits, format!("a new node would exceed the limits of NodePool {pool}"))
             }
-            Refusal::NoInstanceType | Refusal::HostPorts => {
+            NewNodeError::NoInstanceType | NewNodeError::HostPorts => {
                 (Reason::NoInstanceType, format!("NodePool {pool} has no available instance type that fits the pod"))
             }
-            Refusal::Isolation => {
+            NewNodeError::Isolation => {
                 (Reason::NoInstanceType, format!("the isolation setting does not allow a new node in NodePool {pool}"))
             }
             _ if !is_alone => return None,
-            Refusal::Devices | Refusal::SharedClaim => {
+            NewNodeError::Devices | NewNodeError::SharedClaim => {
                 (Reason::Devices, format!("a new node in NodePool {pool} is not known to have the pod's devices"))
             }
-            Refusal::Taints => (Reason::Taints, format!("the pod does not tolerate the taints of NodePool {pool}")),
-            Refusal::NodeAffinity => {
+            NewNodeError::Taints => {
+                (Reason::Taints, format!("the pod does not tolerate the taints of NodePool {pool}"))
+            }
+            NewNodeError::NodeAffinity => {
                 (Reason::NodeAffinity, format!("the pod's node selector or affinity does not match NodePool {pool}"))
             }
-            Refusal::VolumeAffinity => {
+            NewNodeError::VolumeAffinity => {
                 (Reason::VolumeAffinity, "a volume of the pod is not available on a new node".to_owned())
             }
-            Refusal::Topology => {
+            NewNodeError::Topology => {
                 let message = "a new node would violate a topology spread, pod affinity or pod anti-affinity rule";
                 (Reason::TopologySpread, message.to_owned())
             }
@@ -125,7 +130,7 @@ impl Simulator<'_> {
     }
 
     /// Returns whether the reason still applies after the pod's preferences are relaxed.
-    fn is_rule(&mut self, pod: PodId, reason: Reason, nodes: &[NodeId]) -> bool {
+    fn is_hard_constraint(&mut self, pod: PodId, reason: Reason, nodes: &[NodeId]) -> bool {
         let levels = self.levels_of(self.cluster.pods[pod].shape);
         let Some(last) = levels.last() else { return true };
         let refusals = self.refusals(pod, last);

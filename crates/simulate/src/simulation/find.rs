@@ -6,7 +6,7 @@ use super::{Level, Simulator, level};
 use crate::cluster::Pod;
 use crate::cluster::claims::Unallocated;
 use crate::cluster::shape::Shape;
-use crate::devices::Refusal;
+use crate::devices::AllocationError;
 use crate::ids::{NodeId, PodId};
 use crate::names::Name;
 use crate::node_set::NodeSet;
@@ -18,27 +18,32 @@ impl Simulator<'_> {
     }
 
     /// Returns the first node that accepts a pod.
-    pub(super) fn find(&mut self, pod: PodId, level: &Level) -> Option<NodeId> {
+    pub(super) fn find_node(&mut self, pod: PodId, level: &Level) -> Option<NodeId> {
         let of = &self.cluster.pods[pod];
         let mut open = std::mem::take(&mut self.open);
         open.copy_from(&level.open);
-        open.keep(if of.is_pending || self.moves_anyway(of) { &self.takes_some } else { &self.takes_all });
-        if let Some(avoided) = self.bounds.avoided.as_ref().filter(|_| !of.is_pending && !self.moves_anyway(of)) {
+        open.intersect_with(if of.is_pending || self.is_on_deleting_node(of) {
+            &self.accepts_pending_pods
+        } else {
+            &self.accepts_any_pod
+        });
+        if let Some(avoided) = self.bounds.avoided.as_ref().filter(|_| !of.is_pending && !self.is_on_deleting_node(of))
+        {
             open.subtract(avoided);
         }
         if let Some(own) = self.own_pool(of) {
-            open.keep(own);
+            open.intersect_with(own);
         }
-        self.keep_by_rules(&mut open, of, level);
+        self.retain_by_rules(&mut open, of, level);
         if let Some(volumes) = of.volumes {
-            open.keep(&self.cluster.volumes.of_pods[volumes as usize].reachable_from);
+            open.intersect_with(&self.cluster.volumes.by_pod[volumes as usize].reachable_from);
         }
         if let Some(node) = of.only_on {
-            open.keep_only(node);
+            open.retain_only(node);
         }
         let (shape, claims) = (self.cluster.shape(of), self.claims_of(pod));
         if let Some(claims) = claims {
-            self.claims.keep_reachable(self.cluster, &mut open, claims);
+            self.claims.retain_reachable(self.cluster, &mut open, claims);
         }
         let mut lacking = self.take_lacking(of);
         if let Some(lacking) = &lacking {
@@ -53,12 +58,16 @@ impl Simulator<'_> {
         let is_asked = |node| {
             // kube-scheduler also evaluates nodes that only the planning rules exclude.
             let required = required.get_or_init(|| level::required(self.cluster, of.shape));
-            self.takes_some.contains(node) && required.open.contains(node) && of.only_on.is_none_or(|own| own == node)
+            self.accepts_pending_pods.contains(node)
+                && required.open.contains(node)
+                && of.only_on.is_none_or(|own| own == node)
         };
         // If a device selector fails on any node that kube-scheduler evaluates, scheduling fails for all nodes.
         let mut asked = failing.into_iter().flat_map(NodeSet::iter).filter(|node| is_asked(*node));
         let is_given_up = asked.any(|node| {
-            free.has(node, &shape.requests) && takes(node) && refusal(node).is_some_and(Refusal::is_for_all_nodes)
+            free.fits(node, &shape.requests)
+                && takes(node)
+                && refusal(node).is_some_and(AllocationError::is_for_all_nodes)
         });
         drop(asked);
         let mut has_devices = |node| {
@@ -69,10 +78,10 @@ impl Simulator<'_> {
         let found = if is_given_up {
             None
         } else {
-            free.first(open.words(), &shape.requests, |node| takes(node) && has_devices(node))
+            free.first_fit(open.words(), &shape.requests, |node| takes(node) && has_devices(node))
         };
-        self.is_given_up = is_given_up;
-        self.keep_lacking(of, lacking);
+        self.selector_failed = is_given_up;
+        self.store_lacking(of, lacking);
         self.free = free;
         self.open = open;
         found
@@ -82,11 +91,11 @@ impl Simulator<'_> {
     /// claim can be allocated later.
     pub(super) fn take_lacking(&mut self, pod: &Pod) -> Option<NodeSet> {
         let own =
-            pod.devices.filter(|number| self.cluster.devices.of_pods[*number as usize].shared().next().is_none())?;
+            pod.devices.filter(|number| self.cluster.devices.pod_claims[*number as usize].shared().next().is_none())?;
         Some(self.lacks_devices.as_mut()?.remove(&own).unwrap_or_else(|| self.cluster.selection.none()))
     }
 
-    pub(super) fn keep_lacking(&mut self, pod: &Pod, lacking: Option<NodeSet>) {
+    pub(super) fn store_lacking(&mut self, pod: &Pod, lacking: Option<NodeSet>) {
         if let Some((known, entry)) = self.lacks_devices.as_mut().zip(pod.devices.zip(lacking)) {
             known.insert(entry.0, entry.1);
         }
@@ -105,7 +114,7 @@ impl Simulator<'_> {
     /// Returns whether the pod's volumes fit within the node's attachment limits.
     pub(super) fn can_attach(&self, node: NodeId, pod: &Pod) -> bool {
         let Some(volumes) = pod.volumes else { return true };
-        let wanted = &self.cluster.volumes.of_pods[volumes as usize].attached;
+        let wanted = &self.cluster.volumes.by_pod[volumes as usize].attached;
         wanted.iter().all(|(driver, _)| {
             let Some(limit) = self.cluster.volumes.limits.get(&(node, *driver)) else { return true };
             let there = self.cluster.volumes.on_nodes.get(&(node, *driver)).into_iter().flatten();

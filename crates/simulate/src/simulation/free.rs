@@ -8,38 +8,38 @@ const BLOCK: usize = 64;
 
 /// The free resources of each node.
 #[derive(Debug, Default)]
-pub(super) struct Free {
+pub(super) struct FreeResources {
     width: usize,
-    of_nodes: Vec<i64>,
+    amounts: Vec<i64>,
     /// For each block and resource, an upper bound on the free amount of any node.
     peaks: Vec<i64>,
     /// Whether a block's bounds are exact.
     is_exact: Vec<bool>,
 }
 
-impl Free {
+impl FreeResources {
     pub(super) fn new(of_nodes: Vec<i64>, width: usize) -> Self {
         let blocks = of_nodes.len().div_ceil((BLOCK * width).max(1));
-        let mut free = Self { width, of_nodes, peaks: vec![0; blocks * width], is_exact: vec![false; blocks] };
-        (0..blocks).for_each(|block| free.measure(block));
+        let mut free = Self { width, amounts: of_nodes, peaks: vec![0; blocks * width], is_exact: vec![false; blocks] };
+        (0..blocks).for_each(|block| free.refresh_peaks(block));
         free
     }
 
     /// Returns the free amount of a resource on a node.
-    pub(super) fn of(&self, node: NodeId, resource: Resource) -> i64 {
-        self.of_nodes[node.index() * self.width + resource.0 as usize]
+    pub(super) fn get(&self, node: NodeId, resource: Resource) -> i64 {
+        self.amounts[node.index() * self.width + resource.0 as usize]
     }
 
     /// Returns whether the requests fit on the node.
-    pub(super) fn has(&self, node: NodeId, requests: &[(Resource, i64)]) -> bool {
-        let free = &self.of_nodes[node.index() * self.width..][..self.width];
+    pub(super) fn fits(&self, node: NodeId, requests: &[(Resource, i64)]) -> bool {
+        let free = &self.amounts[node.index() * self.width..][..self.width];
         requests.iter().all(|(resource, amount)| *amount <= free[resource.0 as usize])
     }
 
     /// Subtracts the requests from a node `times` times. A negative count adds them back.
     pub(super) fn take(&mut self, node: NodeId, requests: &[(Resource, i64)], times: i64) {
         let block = node.index() / BLOCK;
-        let free = &mut self.of_nodes[node.index() * self.width..][..self.width];
+        let free = &mut self.amounts[node.index() * self.width..][..self.width];
         let peaks = &mut self.peaks[block * self.width..][..self.width];
         for (resource, amount) in requests {
             let (free, peak) = (&mut free[resource.0 as usize], &mut peaks[resource.0 as usize]);
@@ -50,7 +50,7 @@ impl Free {
     }
 
     /// Returns the first node in the bit set `open` that fits the requests and satisfies `is_good`.
-    pub(super) fn first(
+    pub(super) fn first_fit(
         &mut self,
         open: &[u64],
         requests: &[(Resource, i64)],
@@ -64,21 +64,21 @@ impl Free {
             let mut rest = *word;
             while rest != 0 {
                 let node = NodeId::from_index(block * BLOCK + rest.trailing_zeros() as usize);
-                if self.has(node, requests) && is_good(node) {
+                if self.fits(node, requests) && is_good(node) {
                     return Some(node);
                 }
                 rest &= rest - 1;
             }
-            self.measure(block);
+            self.refresh_peaks(block);
         }
         None
     }
 
-    fn measure(&mut self, block: usize) {
+    fn refresh_peaks(&mut self, block: usize) {
         if std::mem::replace(&mut self.is_exact[block], true) {
             return;
         }
-        let nodes = self.of_nodes[block * BLOCK * self.width..].chunks_exact(self.width).take(BLOCK);
+        let nodes = self.amounts[block * BLOCK * self.width..].chunks_exact(self.width).take(BLOCK);
         let peaks = &mut self.peaks[block * self.width..][..self.width];
         peaks.fill(i64::MIN);
         for free in nodes {

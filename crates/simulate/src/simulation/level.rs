@@ -63,7 +63,7 @@ impl Constraints<'_> {
 
 impl<'a> Constraints<'a> {
     /// Returns a shape's constraints, including its preferences if `respects` is set.
-    fn of(cluster: &'a Cluster, shape: u32, respects: bool) -> Self {
+    fn new(cluster: &'a Cluster, shape: u32, respects: bool) -> Self {
         let (rules, shape) = (&cluster.topology.rules[shape as usize], &*cluster.shapes[shape as usize]);
         let soft_terms = |groups: &'a [u32]| if respects { groups } else { &[] };
         Self {
@@ -80,11 +80,11 @@ impl<'a> Constraints<'a> {
 /// Returns the level that kube-scheduler enforces: any required term, and no preferences.
 pub(super) fn required(cluster: &Cluster, number: u32) -> Level {
     let (shape, rules) = (&*cluster.shapes[number as usize], &cluster.topology.rules[number as usize]);
-    let words =
-        Constraints { required: &[], tolerates_prefer_no_schedule: true, ..Constraints::of(cluster, number, false) };
+    let constraints =
+        Constraints { required: &[], tolerates_prefer_no_schedule: true, ..Constraints::new(cluster, number, false) };
     // kube-scheduler does not normalize deprecated labels, so the node selector applies only as written.
     let allowed = cluster.selection.by_affinity(&cluster.names, shape);
-    level(cluster, &Shape { node_selector: Box::default(), ..shape.clone() }, &allowed, &words, rules)
+    level(cluster, &Shape { node_selector: Box::default(), ..shape.clone() }, &allowed, &constraints, rules)
 }
 
 /// Returns one level without preferences for each required term, because a new node is launched for a single term.
@@ -92,21 +92,21 @@ pub(super) fn by_terms(cluster: &Cluster, shape: u32) -> Vec<Level> {
     relaxed(
         cluster,
         shape,
-        Constraints { tolerates_prefer_no_schedule: true, ..Constraints::of(cluster, shape, false) },
+        Constraints { tolerates_prefer_no_schedule: true, ..Constraints::new(cluster, shape, false) },
         false,
     )
 }
 
 /// Returns a shape's levels, strictest first, or none if no preferences apply.
 pub(super) fn with_preferences(cluster: &Cluster, shape: u32) -> Vec<Level> {
-    let words = Constraints::of(cluster, shape, cluster.options.preferences == Preferences::Respect);
-    let has_preferences = !(words.preferred.is_empty()
-        && words.preferred_affinity.is_empty()
-        && words.preferred_anti_affinity.is_empty())
-        || words.spread.iter().any(|(_, is_required)| !is_required)
+    let constraints = Constraints::new(cluster, shape, cluster.options.preferences == Preferences::Respect);
+    let has_preferences = !(constraints.preferred.is_empty()
+        && constraints.preferred_affinity.is_empty()
+        && constraints.preferred_anti_affinity.is_empty())
+        || constraints.spread.iter().any(|(_, is_required)| !is_required)
         || cluster.offers.has_prefer_no_schedule_taints
-        || cluster.selection.has_preferences(&cluster.names);
-    if has_preferences { relaxed(cluster, shape, words, false) } else { Vec::new() }
+        || cluster.selection.has_prefer_no_schedule_taints(&cluster.names);
+    if has_preferences { relaxed(cluster, shape, constraints, false) } else { Vec::new() }
 }
 
 /// Returns all levels of a shape, strictest first.
@@ -115,22 +115,22 @@ pub(crate) fn levels(cluster: &Cluster, shape: u32, is_karpenters: bool) -> Vec<
     let can_relax_taints = if is_karpenters && !cluster.offers.templates.is_empty() {
         cluster.offers.has_prefer_no_schedule_taints
     } else {
-        cluster.selection.has_preferences(&cluster.names)
+        cluster.selection.has_prefer_no_schedule_taints(&cluster.names)
     };
     relaxed(
         cluster,
         shape,
-        Constraints::of(cluster, shape, cluster.options.preferences == Preferences::Respect),
+        Constraints::new(cluster, shape, cluster.options.preferences == Preferences::Respect),
         can_relax_taints,
     )
 }
 
-fn relaxed(cluster: &Cluster, shape: u32, mut words: Constraints<'_>, can_relax_taints: bool) -> Vec<Level> {
+fn relaxed(cluster: &Cluster, shape: u32, mut constraints: Constraints<'_>, can_relax_taints: bool) -> Vec<Level> {
     let (rules, shape) = (&cluster.topology.rules[shape as usize], &*cluster.shapes[shape as usize]);
     let allowed = cluster.selection.by_affinity(&cluster.names, shape);
-    let mut levels = vec![level(cluster, shape, &allowed, &words, rules)];
-    while words.relax(can_relax_taints) {
-        levels.push(level(cluster, shape, &allowed, &words, rules));
+    let mut levels = vec![level(cluster, shape, &allowed, &constraints, rules)];
+    while constraints.relax(can_relax_taints) {
+        levels.push(level(cluster, shape, &allowed, &constraints, rules));
     }
     levels
 }
@@ -139,33 +139,38 @@ fn level(
     cluster: &Cluster,
     shape: &Shape,
     allowed: &NodeSet,
-    words: &Constraints<'_>,
+    constraints: &Constraints<'_>,
     rules: &crate::cluster::topology::Rules,
 ) -> Level {
     let names = &cluster.names;
     let mut strict: Vec<Expression> = shape.node_selector.to_vec();
-    strict.extend(words.required.first().into_iter().flat_map(|term| term.expressions.iter().cloned()));
-    let wish: Vec<Expression> = words.preferred.first().map(|term| term.expressions.to_vec()).unwrap_or_default();
-    let all = [&*strict, &*wish].concat();
+    strict.extend(constraints.required.first().into_iter().flat_map(|term| term.expressions.iter().cloned()));
+    let preferred_term: Vec<Expression> =
+        constraints.preferred.first().map(|term| term.expressions.to_vec()).unwrap_or_default();
+    let all = [&*strict, &*preferred_term].concat();
     let mut open = allowed.clone();
     for expression in &all {
         // Nodes have the current labels, even if the pod uses deprecated names.
         let expression = Expression { key: cluster.offers.normalize(expression.key), ..expression.clone() };
-        open.keep(&cluster.selection.matching(names, &expression));
+        open.intersect_with(&cluster.selection.matching(names, &expression));
     }
     let selected = open.clone();
     open.subtract(&cluster.overcommitted);
     open.subtract(&cluster.volumes.overfull);
-    open.keep(&cluster.selection.by_taints(names, &shape.tolerations, !words.tolerates_prefer_no_schedule));
-    let preferred = words.preferred_affinity.iter().chain(words.preferred_anti_affinity);
+    open.intersect_with(&cluster.selection.by_taints(
+        names,
+        &shape.tolerations,
+        !constraints.tolerates_prefer_no_schedule,
+    ));
+    let preferred = constraints.preferred_affinity.iter().chain(constraints.preferred_anti_affinity);
     let rules = rules.affinity.iter().chain(&rules.anti_affinity).chain(preferred).copied();
     Level {
         open,
         selected,
-        rules: rules.chain(words.spread.iter().map(|(group, _)| *group)).collect(),
+        rules: rules.chain(constraints.spread.iter().map(|(group, _)| *group)).collect(),
         requirements: cluster.offers.requirements(names, &all),
         strict: cluster.offers.requirements(names, &strict),
-        tolerates_prefer_no_schedule: words.tolerates_prefer_no_schedule,
-        allows_new_nodes: words.required.first().is_none_or(|term| term.allows_fresh_nodes(names)),
+        tolerates_prefer_no_schedule: constraints.tolerates_prefer_no_schedule,
+        allows_new_nodes: constraints.required.first().is_none_or(|term| term.allows_new_nodes(names)),
     }
 }

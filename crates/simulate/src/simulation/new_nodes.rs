@@ -6,7 +6,7 @@ use super::{Cause, Isolation, Level, Place, Simulator};
 use crate::cluster::Node;
 use crate::cluster::claims::Reachable;
 use crate::cluster::requirement::Requirement;
-use crate::fresh::{ClaimingPod, Launched, NewNode, PodRequirements, Refusal, host_name};
+use crate::fresh::{ClaimingPod, LimitUsage, NewNode, NewNodeError, PodRequirements, host_name};
 use crate::ids::PodId;
 use crate::names::Name;
 
@@ -14,30 +14,31 @@ impl Simulator<'_> {
     /// Places the pod on the new node, and launches that node if needed. Returns false if no pool has a suitable node.
     pub(super) fn put_on_new_node(&mut self, pod: PodId, level: &Level) -> Result<bool, Cause> {
         if let Some(node) = &self.new_node
-            && let Ok(node) = self.with(node, pod, level)
+            && let Ok(node) = self.with_pod(node, pod, level)
         {
-            self.settle(pod, node);
+            self.bind_to_new_node(pod, node);
             return Ok(true);
         }
         let mut templates = 0..self.cluster.offers.templates.len() as u32;
-        let fresh = templates.find_map(|template| self.on_fresh(template, pod, level).ok());
+        let fresh = templates.find_map(|template| self.try_template(template, pod, level).ok());
         let Some(node) = fresh else { return Ok(false) };
         if self.new_node.is_some() {
             return Err(Cause::SecondNode);
         }
-        self.settle(pod, node);
+        self.bind_to_new_node(pod, node);
         Ok(true)
     }
 
     /// Returns why no pool can launch a node for a pod, or `None` if no pool refuses it. Prefers actionable reasons.
-    pub(super) fn refused_by_pools(&self, pod: PodId, level: &Level) -> Option<(Refusal, u32)> {
+    pub(super) fn refused_by_pools(&self, pod: PodId, level: &Level) -> Option<(NewNodeError, u32)> {
         let templates = 0..self.cluster.offers.templates.len() as u32;
-        let refusals = templates.filter_map(|template| Some((self.on_fresh(template, pod, level).err()?, template)));
+        let refusals =
+            templates.filter_map(|template| Some((self.try_template(template, pod, level).err()?, template)));
         refusals.min_by_key(|(refusal, template)| {
             let place = match refusal {
-                Refusal::PoolLimits => 0,
-                Refusal::NoInstanceType | Refusal::HostPorts | Refusal::Devices => 1,
-                Refusal::Isolation => 3,
+                NewNodeError::PoolLimits => 0,
+                NewNodeError::NoInstanceType | NewNodeError::HostPorts | NewNodeError::Devices => 1,
+                NewNodeError::Isolation => 3,
                 _ => 2,
             };
             (place, *template)
@@ -45,16 +46,21 @@ impl Simulator<'_> {
     }
 
     /// Returns a pool's next node with the pod on it.
-    pub(super) fn on_fresh(&self, template: u32, pod: PodId, level: &Level) -> Result<NewNode, Refusal> {
+    pub(super) fn try_template(&self, template: u32, pod: PodId, level: &Level) -> Result<NewNode, NewNodeError> {
         let name = host_name(self.launched + u32::from(self.new_node.is_some()));
-        let mut node =
-            NewNode::open(self.cluster, template, &[&*self.gone, &*self.removed].concat(), &Launched::default(), name)?;
+        let mut node = NewNode::within_limits(
+            self.cluster,
+            template,
+            &[&*self.gone, &*self.removed].concat(),
+            &LimitUsage::default(),
+            name,
+        )?;
         if self.bounds.isolation != Isolation::None && !self.removed.is_empty() {
             let pool = self.cluster.offers.templates[template as usize].pool;
             let removed = self.removed.iter().map(|node| &self.cluster.nodes[*node]);
             let its: Vec<&Node> = removed.filter(|node| node.pool == Some(pool)).collect();
             if its.is_empty() {
-                return Err(Refusal::Isolation);
+                return Err(NewNodeError::Isolation);
             }
             if self.bounds.isolation == Isolation::NodePoolAzStrict
                 && let Some(key) = self.cluster.names.find(ZONE)
@@ -63,20 +69,20 @@ impl Simulator<'_> {
                 node.requirements.add(&self.cluster.names, key, &zones);
             }
         }
-        self.with(&node, pod, level)
+        self.with_pod(&node, pod, level)
     }
 
     /// Returns a copy of a new node with the pod added.
-    pub(super) fn with(&self, node: &NewNode, pod: PodId, level: &Level) -> Result<NewNode, Refusal> {
-        let mut node = self.without_claims(node, pod, level)?;
+    pub(super) fn with_pod(&self, node: &NewNode, pod: PodId, level: &Level) -> Result<NewNode, NewNodeError> {
+        let mut node = self.with_pod_ignoring_claims(node, pod, level)?;
         let Some(claiming) = self.claiming(pod) else { return Ok(node) };
         // `fit` reports unpredictable devices. A plan must not rely on a replacement whose devices may be in use.
         if !self.removed.is_empty() && self.has_claims(pod) {
-            let carried = &self.cluster.offers.templates[node.template as usize].carried;
+            let carried = &self.cluster.offers.templates[node.template as usize].overheads;
             node.types.retain(|(_, number)| !carried[*number as usize].has_unknown_claims());
         }
-        if self.allocation_conflict_on_fresh(&node, pod).is_some() {
-            return Err(Refusal::SharedClaim);
+        if self.new_node_allocation_conflict(&node, pod).is_some() {
+            return Err(NewNodeError::SharedClaim);
         }
         self.within_reach(node, claiming)?.with_claims(self.cluster, claiming)
     }
@@ -86,7 +92,7 @@ impl Simulator<'_> {
     }
 
     /// Returns why an allocated ResourceClaim prevents a pod from running on a new node, if one does.
-    pub(super) fn allocation_conflict_on_fresh(&self, node: &NewNode, pod: PodId) -> Option<String> {
+    pub(super) fn new_node_allocation_conflict(&self, node: &NewNode, pod: PodId) -> Option<String> {
         let reaches = |reach: &Reachable| reach.terms.iter().any(|term| node.matching(self.cluster, term).is_some());
         self.cluster.devices.allocation_conflict(
             &self.cluster.names,
@@ -97,43 +103,48 @@ impl Simulator<'_> {
     }
 
     /// Narrows a new node's requirements so that it can access the pod's allocated claims.
-    fn within_reach(&self, node: NewNode, claiming: ClaimingPod<'_>) -> Result<NewNode, Refusal> {
+    fn within_reach(&self, node: NewNode, claiming: ClaimingPod<'_>) -> Result<NewNode, NewNodeError> {
         let held = claiming.claims.shared().filter_map(|(_, number)| claiming.states[number].held.as_ref());
         held.filter_map(|held| held.reach.as_ref()).try_fold(node, |node, reach| {
-            reach.terms.iter().find_map(|term| node.matching(self.cluster, term)).ok_or(Refusal::SharedClaim)
+            reach.terms.iter().find_map(|term| node.matching(self.cluster, term)).ok_or(NewNodeError::SharedClaim)
         })
     }
 
     /// Like [`Self::with_pod`], but ignores the pod's devices.
-    pub(super) fn without_claims(&self, node: &NewNode, pod: PodId, level: &Level) -> Result<NewNode, Refusal> {
+    pub(super) fn with_pod_ignoring_claims(
+        &self,
+        node: &NewNode,
+        pod: PodId,
+        level: &Level,
+    ) -> Result<NewNode, NewNodeError> {
         if !level.allows_new_nodes {
-            return Err(Refusal::NodeAffinity);
+            return Err(NewNodeError::NodeAffinity);
         }
         let of = &self.cluster.pods[pod];
-        let volumes = of.volumes.map_or(&[][..], |volumes| &self.cluster.volumes.of_pods[volumes as usize].terms);
+        let volumes = of.volumes.map_or(&[][..], |volumes| &self.cluster.volumes.by_pod[volumes as usize].terms);
         let asked = PodRequirements {
             shape: self.cluster.shape(of),
             requirements: &level.requirements,
             tolerates_prefer_no_schedule: level.tolerates_prefer_no_schedule,
             volumes,
         };
-        node.with(self.cluster, &asked, |requirements| self.narrowed(of, level, requirements).ok())
+        node.with_pod(self.cluster, &asked, |requirements| self.narrow_by_topology(of, level, requirements).ok())
     }
 
-    fn settle(&mut self, pod: PodId, node: NewNode) {
-        self.count_on(&node, pod);
+    fn bind_to_new_node(&mut self, pod: PodId, node: NewNode) {
+        self.count_on_new_node(&node, pod);
         self.claim_on_new(pod, &node);
         self.new_node = Some(node);
         self.placed.push((pod, Place::NewNode));
     }
 
     /// Counts a pod on a new node in all of its topology groups.
-    pub(super) fn count_on(&mut self, node: &NewNode, pod: PodId) {
+    pub(super) fn count_on_new_node(&mut self, node: &NewNode, pod: PodId) {
         let topology = &self.cluster.topology;
         let rules = &topology.rules[self.cluster.pods[pod].shape as usize];
         for number in rules.counted_in.iter().chain(&rules.repels) {
             let group = &topology.groups[*number as usize];
-            let of = node.requirements.of(topology.domains[group.domains as usize].key);
+            let of = node.requirements.get_or_exists(topology.domains[group.domains as usize].key);
             let values: Vec<Name> = if of.is_listed() { of.values().to_vec() } else { Vec::new() };
             // If the node's domain is undecided, the pod blocks every possible domain but satisfies no other rule.
             if group.kind.is_anti_affinity() || values.len() == 1 {

@@ -5,12 +5,12 @@ use crate::ids::{NodeId, PodId};
 use crate::names::Name;
 
 impl Simulator<'_> {
-    pub(super) fn put(&mut self, pod: PodId, node: NodeId) {
+    pub(super) fn bind(&mut self, pod: PodId, node: NodeId) {
         let of = &self.cluster.pods[pod];
         self.take(of.shape, node, 1);
         self.count(pod, node, 1);
         if let Some(volumes) = of.volumes {
-            for (driver, volume) in &self.cluster.volumes.of_pods[volumes as usize].attached {
+            for (driver, volume) in &self.cluster.volumes.by_pod[volumes as usize].attached {
                 let there = self.cluster.volumes.on_nodes.get(&(node, *driver));
                 let came = self.attached.entry((node, *driver)).or_default();
                 if !there.is_some_and(|there| there.contains(volume)) && !came.contains(volume) {
@@ -38,9 +38,9 @@ impl Simulator<'_> {
         for group in rules.counted_in.iter().chain(&rules.repels) {
             let kind = topology.groups[*group as usize].kind;
             // Some groups do not count terminating pods.
-            let was_counted = !of.is_terminating || kind.counts_leaving();
+            let was_counted = !of.is_terminating || kind.counts_terminating();
             let domains = &topology.domains[topology.groups[*group as usize].domains as usize];
-            let value = domains.of_node[node];
+            let value = domains.node_values[node];
             if value.is_some() && domains.counted.contains(node) && (more > 0 || was_counted) {
                 self.add_count(*group, value, more);
             }
@@ -67,9 +67,9 @@ impl Simulator<'_> {
         for node in std::mem::take(&mut self.removed) {
             let of = &self.cluster.nodes[node];
             if !of.is_deleting {
-                self.takes_some.insert(node);
+                self.accepts_pending_pods.insert(node);
                 if !of.is_settling {
-                    self.takes_all.insert(node);
+                    self.accepts_any_pod.insert(node);
                 }
             }
         }

@@ -5,16 +5,16 @@ use std::rc::Rc;
 
 use super::level::{self, Level};
 use super::{Grant, Simulator};
-use crate::cluster::claims::MOST_RESERVATIONS;
+use crate::cluster::claims::MAX_RESERVATIONS;
 use crate::cluster::daemons::Daemon;
 use crate::cluster::expression::Expression;
 use crate::cluster::overhead::Outcome;
 use crate::cluster::topology::{Counts, GroupKind};
 use crate::cluster::{Cluster, Pod};
-use crate::fresh::{Launched, NewNode, Refusal, host_name};
+use crate::fresh::{LimitUsage, NewNode, NewNodeError, host_name};
 use crate::ids::{NodeId, PodId};
 use crate::names::Name;
-use crate::reason::{Reason, Why};
+use crate::reason::{Reason, ReasonDetail};
 
 /// The destination of a pending pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,33 +22,33 @@ pub(crate) enum Placement {
     /// An existing node.
     Node(NodeId),
     /// An index into `Scheduler::new_nodes`.
-    Fresh(usize),
+    NewNode(usize),
 }
 
 /// A pod's shape, volumes and claims. Pods with the same key are rejected by the same nodes.
 pub(crate) type PlacementKey = (u32, Option<u32>, Option<u32>);
 
 impl Pod {
-    pub(crate) fn alike(&self) -> PlacementKey {
+    pub(crate) fn placement_key(&self) -> PlacementKey {
         (self.shape, self.volumes, self.devices)
     }
 }
 
 /// A pod's requirements for a new node: its shape, level index, volume terms and claims.
-type Asking<'a> = (u32, usize, Option<&'a [Vec<Box<[Expression]>>]>, Option<u32>);
+type NewNodeKey<'a> = (u32, usize, Option<&'a [Vec<Box<[Expression]>>]>, Option<u32>);
 
 /// A scheduler for pending pods. Placements are never undone.
 #[derive(Debug)]
 pub(crate) struct Scheduler<'a> {
     pub(super) simulator: Simulator<'a>,
     /// In launch order.
-    pub(crate) fresh: Vec<NewNode>,
+    pub(crate) new_nodes: Vec<NewNode>,
     /// The maximum free resources of each new node, as a flat array.
     left: Vec<i64>,
     /// Indexed by template.
-    pub(super) launched: Vec<Launched>,
+    pub(super) launched: Vec<LimitUsage>,
     /// For each key, the number of leading new nodes that permanently reject such pods.
-    refused: HashMap<Asking<'a>, usize>,
+    refused: HashMap<NewNodeKey<'a>, usize>,
     /// For each set of pod claims, whether each new node is known to lack the devices.
     lacks_devices: HashMap<u32, Vec<bool>>,
     /// The levels of each shape.
@@ -63,27 +63,27 @@ pub(super) struct Levels {
     /// The level that kube-scheduler enforces.
     pub(super) required: Level,
     /// Karpenter's levels with preferences, followed by the levels without them, which also apply to node groups.
-    pub(super) fresh: Vec<Level>,
-    without_wishes: usize,
+    pub(super) for_new_nodes: Vec<Level>,
+    first_without_preferences: usize,
 }
 
 impl Levels {
     /// Returns one level without preferences for each node affinity term.
     pub(super) fn by_terms(&self) -> &[Level] {
-        &self.fresh[self.without_wishes..]
+        &self.for_new_nodes[self.first_without_preferences..]
     }
 }
 
 impl<'a> Scheduler<'a> {
     pub(crate) fn new(cluster: &'a Cluster) -> Self {
         let mut simulator = Simulator::new(cluster);
-        simulator.takes_all = simulator.takes_some.clone();
+        simulator.accepts_any_pod = simulator.accepts_pending_pods.clone();
         simulator.lacks_devices = Some(HashMap::new());
         Self {
             simulator,
-            fresh: Vec::new(),
+            new_nodes: Vec::new(),
             left: Vec::new(),
-            launched: vec![Launched::default(); cluster.offers.templates.len()],
+            launched: vec![LimitUsage::default(); cluster.offers.templates.len()],
             refused: HashMap::new(),
             lacks_devices: HashMap::new(),
             levels: HashMap::new(),
@@ -97,12 +97,12 @@ impl<'a> Scheduler<'a> {
     }
 
     /// Returns why a pod cannot be scheduled on any node yet, if anything prevents it.
-    pub(crate) fn held_back(&self, pod: PodId) -> Option<Why> {
+    pub(crate) fn blocker(&self, pod: PodId) -> Option<ReasonDetail> {
         let cluster = self.simulator.cluster;
         let gate = cluster.pods[pod].gate;
         let message = || format!("the pod is waiting for scheduling gate {} to be removed", cluster.text(gate));
-        let gated = gate.is_some().then(|| Why { reason: Reason::SchedulingGates, message: message() });
-        gated.or_else(|| self.simulator.lacks_an_object(pod))
+        let gated = gate.is_some().then(|| ReasonDetail { reason: Reason::SchedulingGates, message: message() });
+        gated.or_else(|| self.simulator.unresolved_dependency(pod))
     }
 
     /// Returns whether later placements could make the pod schedulable.
@@ -116,54 +116,60 @@ impl<'a> Scheduler<'a> {
             let mut fresh = level::with_preferences(cluster, shape);
             let without_wishes = fresh.len();
             fresh.extend(level::by_terms(cluster, shape));
-            Rc::new(Levels { required: level::required(cluster, shape), fresh, without_wishes })
+            Rc::new(Levels {
+                required: level::required(cluster, shape),
+                for_new_nodes: fresh,
+                first_without_preferences: without_wishes,
+            })
         }))
     }
 
     /// Places a pod on the first existing node that accepts it, preferring nodes that satisfy its preferences.
     pub(crate) fn place_on_node(&mut self, pod: PodId) -> Option<Placement> {
         let levels = self.levels(pod);
-        let any = self.simulator.find(pod, &levels.required)?;
-        let wished = levels.fresh[..levels.without_wishes].iter().find_map(|level| self.simulator.find(pod, level));
+        let any = self.simulator.find_node(pod, &levels.required)?;
+        let wished = levels.for_new_nodes[..levels.first_without_preferences]
+            .iter()
+            .find_map(|level| self.simulator.find_node(pod, level));
         let node = wished.unwrap_or(any);
-        self.simulator.put(pod, node);
+        self.simulator.bind(pod, node);
         self.simulator.claim_on(pod, node);
         Some(Placement::Node(node))
     }
 
     /// Places a pod on the first new node that accepts it, or launches another. Returns `None` if one of the pod's device
     /// selectors just failed to evaluate.
-    pub(crate) fn place_on_fresh(&mut self, pod: PodId) -> Option<Placement> {
-        if std::mem::take(&mut self.simulator.is_given_up) {
+    pub(crate) fn place_on_new_node(&mut self, pod: PodId) -> Option<Placement> {
+        if std::mem::take(&mut self.simulator.selector_failed) {
             return None;
         }
         let levels = self.levels(pod);
         let found = self.as_autoscaler(|this| {
-            levels.fresh.iter().enumerate().find_map(|(number, level)| {
-                let takes_groups = number >= levels.without_wishes;
+            levels.for_new_nodes.iter().enumerate().find_map(|(number, level)| {
+                let takes_groups = number >= levels.first_without_preferences;
                 this.on_launched(pod, (number, level), takes_groups).or_else(|| this.launch(pod, level, takes_groups))
             })
         });
         let (number, node) = found?;
         let (cluster, simulator) = (self.simulator.cluster, &mut self.simulator);
-        simulator.count_on(&node, pod);
+        simulator.count_on_new_node(&node, pod);
         simulator.claim_on_new(pod, &node);
-        let (width, left) = (cluster.resources.len(), node.most_left(cluster));
-        if number == self.fresh.len() {
+        let (width, left) = (cluster.resources.len(), node.max_remaining(cluster));
+        if number == self.new_nodes.len() {
             self.left.extend(left);
-            self.fresh.push(node);
+            self.new_nodes.push(node);
         } else {
             self.left[number * width..][..width].copy_from_slice(&left);
-            self.fresh[number] = node;
+            self.new_nodes[number] = node;
         }
-        Some(Placement::Fresh(number))
+        Some(Placement::NewNode(number))
     }
 
     /// Runs `what` with Karpenter's rules, under which topology spread also counts domains that have no nodes yet.
     pub(super) fn as_autoscaler<T>(&mut self, what: impl FnOnce(&mut Self) -> T) -> T {
-        self.simulator.is_karpenters = true;
+        self.simulator.uses_karpenter_rules = true;
         let result = what(self);
-        self.simulator.is_karpenters = false;
+        self.simulator.uses_karpenter_rules = false;
         result
     }
 
@@ -191,22 +197,22 @@ impl<'a> Scheduler<'a> {
         let mut lacking = of.devices.zip(own).map(|(claims, own)| (own, self.lacks_devices.entry(claims).or_default()));
         let mut has_devices = |place: usize, node: &NewNode| {
             let Some((claiming, lacking)) = &mut lacking else { return true };
-            lacking.resize(self.fresh.len(), false);
+            lacking.resize(self.new_nodes.len(), false);
             lacking[place] = lacking[place] || !node.has_devices(cluster, *claiming);
             !lacking[place]
         };
-        let volumes = of.volumes.map(|volumes| &*cluster.volumes.of_pods[volumes as usize].terms);
+        let volumes = of.volumes.map(|volumes| &*cluster.volumes.by_pod[volumes as usize].terms);
         let refused = self.refused.entry((of.shape, number, volumes, of.devices)).or_default();
-        for (place, node) in self.fresh.iter().enumerate().skip(*refused) {
+        for (place, node) in self.new_nodes.iter().enumerate().skip(*refused) {
             let left = &self.left[place * width..][..width];
             // Run the cheap checks first, because there can be thousands of nodes for each of thousands of pods.
             let is_open = requests.iter().all(|(resource, amount)| *amount <= left[resource.0 as usize])
                 && has_devices(place, node)
-                && (takes_groups || !cluster.offers.templates[node.template as usize].is_of_group)
-                && apart.iter().all(|counts| counts.of(node.name) == 0);
-            match is_open.then(|| simulator.with(node, pod, level)) {
+                && (takes_groups || !cluster.offers.templates[node.template as usize].is_node_group)
+                && apart.iter().all(|counts| counts.get(node.name) == 0);
+            match is_open.then(|| simulator.with_pod(node, pod, level)) {
                 Some(Ok(node)) => return Some((place, node)),
-                Some(Err(Refusal::Topology)) if !stays_so => {}
+                Some(Err(NewNodeError::Topology)) if !stays_so => {}
                 _ => *refused += usize::from(*refused == place),
             }
         }
@@ -216,24 +222,25 @@ impl<'a> Scheduler<'a> {
     fn launch(&mut self, pod: PodId, level: &Level, takes_groups: bool) -> Option<(usize, NewNode)> {
         let cluster = self.simulator.cluster;
         let templates =
-            (0..).zip(&cluster.offers.templates).filter(|(_, template)| takes_groups || !template.is_of_group);
-        let node = templates
-            .into_iter()
-            .find_map(|(template, _)| self.on_next(template, |this, node| this.with(node, pod, level)).ok())?;
+            (0..).zip(&cluster.offers.templates).filter(|(_, template)| takes_groups || !template.is_node_group);
+        let node = templates.into_iter().find_map(|(template, _)| {
+            self.with_next_node(template, |this, node| this.with_pod(node, pod, level)).ok()
+        })?;
         self.count_daemons(node.template, node.name, 1);
         self.launched[node.template as usize].add(cluster, &node);
         self.reserve_for_daemons(&node);
-        Some((self.fresh.len(), node))
+        Some((self.new_nodes.len(), node))
     }
 
     /// Calls `what` with a pool's next node, which has only its DaemonSet and static pods.
-    pub(super) fn on_next<T>(
+    pub(super) fn with_next_node<T>(
         &mut self,
         template: u32,
-        what: impl FnOnce(&Simulator<'a>, &NewNode) -> Result<T, Refusal>,
-    ) -> Result<T, Refusal> {
-        let name = host_name(self.fresh.len() as u32);
-        let node = NewNode::open(self.simulator.cluster, template, &[], &self.launched[template as usize], name)?;
+        what: impl FnOnce(&Simulator<'a>, &NewNode) -> Result<T, NewNodeError>,
+    ) -> Result<T, NewNodeError> {
+        let name = host_name(self.new_nodes.len() as u32);
+        let node =
+            NewNode::within_limits(self.simulator.cluster, template, &[], &self.launched[template as usize], name)?;
         self.count_daemons(template, name, 1);
         let result = what(&self.simulator, &node);
         self.count_daemons(template, name, -1);
@@ -247,8 +254,8 @@ impl<'a> Scheduler<'a> {
         if topology.groups.is_empty() {
             return;
         }
-        let all = &self.simulator.cluster.offers.templates[template as usize].carried;
-        let running = all.iter().flat_map(|carried| &carried.pods).filter(|(_, outcome)| outcome.takes_room());
+        let all = &self.simulator.cluster.offers.templates[template as usize].overheads;
+        let running = all.iter().flat_map(|carried| &carried.pods).filter(|(_, outcome)| outcome.uses_resources());
         let mut shapes: Vec<u32> = running.map(|(daemon, _)| daemon.shape).collect();
         shapes.sort_unstable();
         for alike in shapes.chunk_by(|one, other| one == other) {
@@ -265,11 +272,11 @@ impl<'a> Scheduler<'a> {
 
     fn reserve_for_daemons(&mut self, node: &NewNode) {
         let cluster = self.simulator.cluster;
-        let pods = node.types.first().into_iter().flat_map(|kind| &node.carried(cluster, *kind).pods);
+        let pods = node.types.first().into_iter().flat_map(|kind| &node.daemon_overhead(cluster, *kind).pods);
         for (daemon, _) in pods.filter(|(_, outcome)| matches!(outcome, Outcome::Runs(_))) {
-            let claims = daemon.claims.map(|number| &cluster.devices.of_pods[number as usize]);
+            let claims = daemon.claims.map(|number| &cluster.devices.pod_claims[number as usize]);
             for (claim, number) in claims.iter().flat_map(|claims| claims.shared()) {
-                if self.simulator.claims.states[number].reservations >= MOST_RESERVATIONS {
+                if self.simulator.claims.states[number].reservations >= MAX_RESERVATIONS {
                     self.unreserved.push((node.template, daemon, claim.name));
                 }
                 self.simulator.claims.reserve(number);

@@ -7,15 +7,15 @@ use crate::cluster::offers::Template;
 use crate::cluster::overhead::Uncertainty;
 use crate::cluster::topology::GroupKind;
 use crate::cluster::{Cluster, Pool, PoolKind};
-use crate::fresh::{NewNode, Refusal};
+use crate::fresh::{NewNode, NewNodeError};
 use crate::ids::{NodeId, PodId, PoolId};
 use crate::quantity::humanize;
-use crate::reason::{Because, Reason, Why};
+use crate::reason::{Because, Reason, ReasonDetail};
 
 /// The reason why a pod does not fit on a pool's new nodes.
 #[derive(Clone, Debug)]
 pub(crate) enum PoolRefusal {
-    Sure(Why),
+    Certain(ReasonDetail),
     Unpredictable(Uncertainty),
 }
 
@@ -28,16 +28,16 @@ impl Scheduler<'_> {
         let mut because = Vec::new();
         let mut refusals = self.simulator.refusals(pod, &levels.required);
         // Unlike kube-scheduler, exclude nodes that are being removed but are not tainted yet.
-        refusals.push((Reason::Deleting, self.simulator.takes_some.clone()));
+        refusals.push((Reason::Deleting, self.simulator.accepts_pending_pods.clone()));
         for (reason, open) in refusals {
             let mut refusing = left.clone();
             refusing.subtract(&open);
-            left.keep(&open);
+            left.intersect_with(&open);
             let nodes: Vec<NodeId> = refusing.iter().collect();
-            let Some(example) = self.simulator.example(pod, reason, &nodes) else { continue };
+            let Some(example) = self.simulator.example_node(pod, reason, &nodes) else { continue };
             let (reason, message) = match reason {
                 Reason::Deleting => (Reason::Unschedulable, format!("{} is being removed", cluster.node_name(example))),
-                _ => (reason, self.simulator.words(pod, reason, &nodes)),
+                _ => (reason, self.simulator.refusal_message(pod, reason, &nodes)),
             };
             match because.iter_mut().find(|other: &&mut Because| other.reason == reason) {
                 Some(other) => other.nodes = other.nodes.map(|count| count + nodes.len()),
@@ -58,18 +58,19 @@ impl Scheduler<'_> {
         for (number, pool) in cluster.pools.iter_enumerated() {
             let template = cluster.offers.templates.iter().position(|template| template.pool == number);
             let Some(template) = template else {
-                all.push((number, PoolRefusal::Sure(without_template(cluster, pod, number, pool))));
+                all.push((number, PoolRefusal::Certain(without_template(cluster, pod, number, pool))));
                 continue;
             };
             // Report the node affinity term that passes the most checks.
             let tried = self.as_autoscaler(|this| {
                 let tried = levels.by_terms().iter().map(|level| {
-                    let why = this
-                        .on_next(template as u32, |simulator, node| Ok(simulator.fresh_node_refusal(node, pod, level)));
-                    why.unwrap_or_else(|_| Some(PoolRefusal::Sure(over_limits())))
+                    let why = this.with_next_node(template as u32, |simulator, node| {
+                        Ok(simulator.new_node_refusal(node, pod, level))
+                    });
+                    why.unwrap_or_else(|_| Some(PoolRefusal::Certain(over_limits())))
                 });
                 tried.flatten().max_by_key(|off| match off {
-                    PoolRefusal::Sure(why) => {
+                    PoolRefusal::Certain(why) => {
                         (false, why.reason != Reason::NodeAffinity, why.reason == Reason::Devices)
                     }
                     PoolRefusal::Unpredictable(_) => (true, true, true),
@@ -77,21 +78,24 @@ impl Scheduler<'_> {
             });
             let tried = match tried {
                 // Report the pool's limits only if they are the only obstacle.
-                Some(PoolRefusal::Sure(why))
+                Some(PoolRefusal::Certain(why))
                     if matches!(why.reason, Reason::PoolLimits | Reason::NoInstanceType | Reason::Devices) =>
                 {
-                    let unlimited =
-                        NewNode::unlimited(cluster, template as u32, crate::fresh::host_name(self.fresh.len() as u32));
+                    let unlimited = NewNode::unlimited(
+                        cluster,
+                        template as u32,
+                        crate::fresh::host_name(self.new_nodes.len() as u32),
+                    );
                     self.as_autoscaler(|this| {
                         let off: Option<Vec<PoolRefusal>> = levels
                             .by_terms()
                             .iter()
-                            .map(|level| this.simulator.fresh_node_refusal(&unlimited, pod, level))
+                            .map(|level| this.simulator.new_node_refusal(&unlimited, pod, level))
                             .collect();
                         match off {
-                            None => Some(PoolRefusal::Sure(over_limits())),
+                            None => Some(PoolRefusal::Certain(over_limits())),
                             Some(off) if why.reason == Reason::PoolLimits => off.into_iter().next(),
-                            Some(_) => Some(PoolRefusal::Sure(why)),
+                            Some(_) => Some(PoolRefusal::Certain(why)),
                         }
                     })
                 }
@@ -103,12 +107,15 @@ impl Scheduler<'_> {
     }
 }
 
-fn over_limits() -> Why {
-    Why { reason: Reason::PoolLimits, message: "a suitable new node would exceed the NodePool's limits".to_owned() }
+fn over_limits() -> ReasonDetail {
+    ReasonDetail {
+        reason: Reason::PoolLimits,
+        message: "a suitable new node would exceed the NodePool's limits".to_owned(),
+    }
 }
 
 /// Explains why a pool cannot launch any node.
-fn without_template(cluster: &Cluster, pod: PodId, number: PoolId, pool: &Pool) -> Why {
+fn without_template(cluster: &Cluster, pod: PodId, number: PoolId, pool: &Pool) -> ReasonDetail {
     let without_types = cluster.offers.without_types.iter().find(|template| template.pool == number);
     if let Some(why) = without_types.and_then(|template| untolerated(cluster, template, pod)) {
         return why;
@@ -122,54 +129,56 @@ fn without_template(cluster: &Cluster, pod: PodId, number: PoolId, pool: &Pool) 
         PoolKind::NodePool if pool.object.is_none() => (Reason::NoInstanceType, "the NodePool no longer exists"),
         _ => (Reason::NoInstanceType, "the NodePool is not Ready or is being deleted, so Karpenter launches no nodes"),
     };
-    Why { reason, message: message.to_owned() }
+    ReasonDetail { reason, message: message.to_owned() }
 }
 
-fn untolerated(cluster: &Cluster, template: &Template, pod: PodId) -> Option<Why> {
+fn untolerated(cluster: &Cluster, template: &Template, pod: PodId) -> Option<ReasonDetail> {
     let taint = cluster.untolerated(&template.taints, pod)?;
-    Some(Why { reason: Reason::Taints, message: format!("the pod does not tolerate taint {taint}") })
+    Some(ReasonDetail { reason: Reason::Taints, message: format!("the pod does not tolerate taint {taint}") })
 }
 
 impl Simulator<'_> {
     /// Returns why a pod does not fit on a new node, or `None` if it fits.
-    fn fresh_node_refusal(&self, node: &NewNode, pod: PodId, level: &Level) -> Option<PoolRefusal> {
+    fn new_node_refusal(&self, node: &NewNode, pod: PodId, level: &Level) -> Option<PoolRefusal> {
         let cluster = self.cluster;
-        let (reason, message) = match self.with(node, pod, level).err()? {
-            Refusal::Taints => {
+        let (reason, message) = match self.with_pod(node, pod, level).err()? {
+            NewNodeError::Taints => {
                 return untolerated(cluster, &cluster.offers.templates[node.template as usize], pod)
-                    .map(PoolRefusal::Sure);
+                    .map(PoolRefusal::Certain);
             }
-            Refusal::NodeAffinity => {
+            NewNodeError::NodeAffinity => {
                 (Reason::NodeAffinity, "the pod's node selector or affinity does not match a new node".to_owned())
             }
-            Refusal::VolumeAffinity => {
+            NewNodeError::VolumeAffinity => {
                 (Reason::VolumeAffinity, "a volume of the pod is not available on a new node".to_owned())
             }
-            Refusal::HostPorts => {
+            NewNodeError::HostPorts => {
                 (Reason::HostPorts, "a DaemonSet or static pod on a new node uses the same host port".to_owned())
             }
-            Refusal::Topology => self.broken_rule(node, pod, level),
-            Refusal::PoolLimits | Refusal::Isolation => return Some(PoolRefusal::Sure(over_limits())),
-            Refusal::NoInstanceType => self.no_type(node, pod, level),
-            Refusal::SharedClaim => (Reason::Devices, self.allocation_conflict_on_fresh(node, pod).unwrap_or_default()),
-            Refusal::Devices => {
-                let node = self.without_claims(node, pod, level).ok()?;
+            NewNodeError::Topology => self.explain_topology(node, pod, level),
+            NewNodeError::PoolLimits | NewNodeError::Isolation => return Some(PoolRefusal::Certain(over_limits())),
+            NewNodeError::NoInstanceType => self.explain_no_instance_type(node, pod, level),
+            NewNodeError::SharedClaim => {
+                (Reason::Devices, self.new_node_allocation_conflict(node, pod).unwrap_or_default())
+            }
+            NewNodeError::Devices => {
+                let node = self.with_pod_ignoring_claims(node, pod, level).ok()?;
                 match node.why_no_devices(cluster, self.claiming(pod)?) {
                     Ok(message) => (Reason::Devices, message),
                     Err(uncertainty) => return Some(PoolRefusal::Unpredictable(uncertainty)),
                 }
             }
         };
-        Some(PoolRefusal::Sure(Why { reason, message }))
+        Some(PoolRefusal::Certain(ReasonDetail { reason, message }))
     }
 
-    fn broken_rule(&self, node: &NewNode, pod: PodId, level: &Level) -> (Reason, String) {
+    fn explain_topology(&self, node: &NewNode, pod: PodId, level: &Level) -> (Reason, String) {
         let mut requirements = node.requirements.clone();
         requirements.add_all(&self.cluster.names, &level.requirements);
-        let broken = self.narrowed(&self.cluster.pods[pod], level, &requirements).err();
+        let broken = self.narrow_by_topology(&self.cluster.pods[pod], level, &requirements).err();
         let (reason, message) = match broken.map(|group| self.cluster.topology.groups[group as usize].kind) {
             Some(GroupKind::Affinity) => (Reason::PodAffinity, "a new node would not satisfy pod affinity"),
-            Some(GroupKind::AntiAffinity { .. } | GroupKind::Repelling) => {
+            Some(GroupKind::AntiAffinity { .. } | GroupKind::InverseAntiAffinity) => {
                 (Reason::PodAntiAffinity, "a new node would violate pod anti-affinity")
             }
             _ => (Reason::TopologySpread, "a new node would violate the pod's topology spread constraints"),
@@ -177,17 +186,17 @@ impl Simulator<'_> {
         (reason, message.to_owned())
     }
 
-    fn no_type(&self, node: &NewNode, pod: PodId, level: &Level) -> (Reason, String) {
+    fn explain_no_instance_type(&self, node: &NewNode, pod: PodId, level: &Level) -> (Reason, String) {
         let cluster = self.cluster;
         let mut allowed = node.clone();
         allowed.types.retain(|(number, _)| {
-            cluster.offers.types[*number as usize].requirements.meet(&cluster.names, &level.requirements)
+            cluster.offers.types[*number as usize].requirements.intersects(&cluster.names, &level.requirements)
         });
         if allowed.types.is_empty() {
             let message = "the pod's node selector or affinity matches none of the pool's instance types";
             return (Reason::NodeAffinity, message.to_owned());
         }
-        let left = allowed.most_left(cluster);
+        let left = allowed.max_remaining(cluster);
         let mut requests = cluster.shape(&cluster.pods[pod]).requests.iter();
         let message = match requests.find(|(resource, amount)| *amount > left[resource.0 as usize]) {
             Some((resource, amount)) => {

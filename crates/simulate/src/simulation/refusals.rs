@@ -4,14 +4,14 @@ use super::{Level, Simulator};
 use crate::cluster::claims::Unallocated;
 use crate::cluster::topology::GroupKind;
 use crate::cluster::{Resource, Taint, UNSCHEDULABLE};
-use crate::devices::Refusal;
+use crate::devices::AllocationError;
 use crate::ids::{NodeId, PodId};
 use crate::node_set::NodeSet;
 use crate::quantity::humanize;
 use crate::reason::Reason;
 
 /// The order of kube-scheduler's filter plugins.
-pub(super) const ORDER: [Reason; 11] = [
+pub(super) const FILTER_ORDER: [Reason; 11] = [
     Reason::Unschedulable,
     Reason::Taints,
     Reason::NodeAffinity,
@@ -52,21 +52,25 @@ impl Simulator<'_> {
         let (mut reach, mut attachable) = (all(), all());
         attachable.subtract(&cluster.volumes.overfull);
         if let Some(volumes) = of.volumes {
-            attachable.keep(&NodeSet::of(nodes, |node| self.can_attach(node, of)));
-            reach.keep(&cluster.volumes.of_pods[volumes as usize].reachable_from);
+            attachable.intersect_with(&NodeSet::from_fn(nodes, |node| self.can_attach(node, of)));
+            reach.intersect_with(&cluster.volumes.by_pod[volumes as usize].reachable_from);
         }
-        let has_room = |node: NodeId| !cluster.overcommitted.contains(node) && self.free.has(node, &shape.requests);
+        let has_room = |node: NodeId| !cluster.overcommitted.contains(node) && self.free.fits(node, &shape.requests);
         let mut selected = level.selected.clone();
-        of.only_on.into_iter().for_each(|node| selected.keep_only(node));
+        of.only_on.into_iter().for_each(|node| selected.retain_only(node));
         let mut refusals = vec![
             (Reason::Unschedulable, cordoned),
             (Reason::Taints, tolerated),
             (Reason::NodeAffinity, selected),
             (
                 Reason::HostPorts,
-                if shape.ports.is_empty() { all() } else { NodeSet::of(nodes, |node| self.has_ports(node, shape)) },
+                if shape.ports.is_empty() {
+                    all()
+                } else {
+                    NodeSet::from_fn(nodes, |node| self.has_ports(node, shape))
+                },
             ),
-            (Reason::Resources, NodeSet::of(nodes, has_room)),
+            (Reason::Resources, NodeSet::from_fn(nodes, has_room)),
             (Reason::VolumeLimits, attachable),
             (Reason::VolumeAffinity, reach),
         ];
@@ -75,20 +79,20 @@ impl Simulator<'_> {
             let reason = match cluster.topology.groups[*group as usize].kind {
                 GroupKind::Spread { .. } => Reason::TopologySpread,
                 GroupKind::Affinity => Reason::PodAffinity,
-                GroupKind::AntiAffinity { .. } | GroupKind::Repelling => Reason::PodAntiAffinity,
+                GroupKind::AntiAffinity { .. } | GroupKind::InverseAntiAffinity => Reason::PodAntiAffinity,
             };
             let mut open = all();
-            self.keep_by_rule(&mut open, of, level, *group);
+            self.retain_by_rule(&mut open, of, level, *group);
             match refusals.iter_mut().find(|(other, _)| *other == reason) {
-                Some((_, both)) => both.keep(&open),
+                Some((_, both)) => both.intersect_with(&open),
                 None => refusals.push((reason, open)),
             }
         }
-        refusals.sort_by_key(|(reason, _)| ORDER.iter().position(|other| other == reason));
+        refusals.sort_by_key(|(reason, _)| FILTER_ORDER.iter().position(|other| other == reason));
         if self.claims_of(pod).is_some() {
             let mut asked = all();
             for (_, open) in &refusals {
-                asked.keep(open);
+                asked.intersect_with(open);
             }
             refusals.push((Reason::Devices, self.with_devices(pod, &asked)));
         }
@@ -99,12 +103,12 @@ impl Simulator<'_> {
     fn with_devices(&mut self, pod: PodId, asked: &NodeSet) -> NodeSet {
         let (cluster, mut open) = (self.cluster, self.cluster.selection.all());
         let Some(claims) = self.claims_of(pod) else { return open };
-        self.claims.keep_reachable(cluster, &mut open, claims);
+        self.claims.retain_reachable(cluster, &mut open, claims);
         let known = self.take_lacking(&cluster.pods[pod]);
         if let Some(lacking) = &known {
             open.subtract(lacking);
         }
-        self.keep_lacking(&cluster.pods[pod], known);
+        self.store_lacking(&cluster.pods[pod], known);
         let mut unallocated = Unallocated::default();
         for node in asked.iter() {
             match open.contains(node).then(|| self.claims.allocate(cluster, claims, node, &mut unallocated)) {
@@ -117,33 +121,35 @@ impl Simulator<'_> {
     }
 
     /// Chooses the node that best illustrates a reason.
-    pub(super) fn example(&self, pod: PodId, reason: Reason, nodes: &[NodeId]) -> Option<NodeId> {
+    pub(super) fn example_node(&self, pod: PodId, reason: Reason, nodes: &[NodeId]) -> Option<NodeId> {
         let shape = self.cluster.shape(&self.cluster.pods[pod]);
         let telling = match reason {
-            Reason::Resources => self.missing(shape, nodes).map(|(node, _)| node),
-            Reason::Devices => self.nearest_to_devices(pod, nodes),
+            Reason::Resources => self.resource_shortage(shape, nodes).map(|(node, _)| node),
+            Reason::Devices => self.device_example_node(pod, nodes),
             _ => None,
         };
         telling.or(nodes.first().copied())
     }
 
     /// Returns a node on which a device selector fails, or otherwise the node that comes closest to having the devices.
-    fn nearest_to_devices(&self, pod: PodId, nodes: &[NodeId]) -> Option<NodeId> {
+    fn device_example_node(&self, pod: PodId, nodes: &[NodeId]) -> Option<NodeId> {
         let (cluster, number, claims) = (self.cluster, self.cluster.pods[pod].devices?, self.claims_of(pod)?);
         let among = |set: &'_ NodeSet| nodes.iter().copied().find(|node| set.contains(*node));
         let fails = |node: &NodeId| {
             let refusal = self.claims.allocate(cluster, claims, *node, &mut Unallocated::default()).err();
-            refusal.is_some_and(Refusal::is_for_all_nodes) && nodes.binary_search(node).is_ok()
+            refusal.is_some_and(AllocationError::is_for_all_nodes) && nodes.binary_search(node).is_ok()
         };
         let failing = cluster.devices.failing(number, &cluster.selection).iter().find(fails);
         failing.or_else(|| among(cluster.devices.capable(number))).or_else(|| among(&cluster.devices.nodes))
     }
 
     /// Explains why a node cannot provide a pod's devices.
-    fn no_devices(&self, pod: PodId, node: NodeId) -> Option<String> {
+    fn explain_no_devices(&self, pod: PodId, node: NodeId) -> Option<String> {
         let (names, devices, claims) = (&self.cluster.names, &self.cluster.devices, self.claims_of(pod)?);
         if devices.unknown.contains(node) {
-            return Some("ResourceClaims are missing from the input, so the node's free devices are unknown".to_owned());
+            return Some(
+                "ResourceClaims are missing from the input, so the node's free devices are unknown".to_owned(),
+            );
         }
         devices.allocation_conflict(names, claims, &self.claims.states, |reach| reach.nodes.contains(node)).or_else(
             || {
@@ -159,10 +165,10 @@ impl Simulator<'_> {
         )
     }
 
-    pub(super) fn words(&self, pod: PodId, reason: Reason, nodes: &[NodeId]) -> String {
+    pub(super) fn refusal_message(&self, pod: PodId, reason: Reason, nodes: &[NodeId]) -> String {
         let cluster = self.cluster;
         let shape = cluster.shape(&cluster.pods[pod]);
-        let Some(node) = self.example(pod, reason, nodes) else {
+        let Some(node) = self.example_node(pod, reason, nodes) else {
             return "no other node is available for the pod".to_owned();
         };
         let example = cluster.node_name(node);
@@ -170,11 +176,11 @@ impl Simulator<'_> {
             if nodes.len() == 1 { example.to_owned() } else { format!("{} nodes (including {example})", nodes.len()) };
         match reason {
             Reason::Resources => self
-                .missing(shape, nodes)
+                .resource_shortage(shape, nodes)
                 .map_or_else(|| format!("there are not enough free resources on {such}"), |(_, message)| message),
-            Reason::Devices => {
-                self.no_devices(pod, node).unwrap_or_else(|| format!("the pod's devices are not available on {such}"))
-            }
+            Reason::Devices => self
+                .explain_no_devices(pod, node)
+                .unwrap_or_else(|| format!("the pod's devices are not available on {such}")),
             Reason::Unschedulable => format!("{such} {} cordoned", if nodes.len() == 1 { "is" } else { "are" }),
             Reason::Taints => {
                 let taint = cluster.untolerated(&cluster.nodes[node].taints, pod).unwrap_or_default();
@@ -220,13 +226,13 @@ impl Simulator<'_> {
         let mut groups = rules.anti_affinity.iter().chain(&rules.repelled_by).chain(&rules.preferred_anti_affinity);
         groups.find_map(|group| {
             let domains = &topology.domains[topology.groups[*group as usize].domains as usize];
-            (self.counts[*group as usize].of(domains.of_node[node]) > 0).then(|| self.cluster.text(domains.key))
+            (self.counts[*group as usize].get(domains.node_values[node]) > 0).then(|| self.cluster.text(domains.key))
         })
     }
 
     /// Finds a resource that all of `nodes` lack. Returns the node with the most of it, and a message.
-    fn missing(&self, shape: &crate::cluster::shape::Shape, nodes: &[NodeId]) -> Option<(NodeId, String)> {
-        let left = |node: NodeId, resource: Resource| self.free.of(node, resource);
+    fn resource_shortage(&self, shape: &crate::cluster::shape::Shape, nodes: &[NodeId]) -> Option<(NodeId, String)> {
+        let left = |node: NodeId, resource: Resource| self.free.get(node, resource);
         let lacks = |resource: Resource, amount: i64| nodes.iter().all(|node| left(*node, resource) < amount);
         let (resource, amount) = shape.requests.iter().copied().find(|(resource, amount)| lacks(*resource, *amount))?;
         let roomiest = nodes.iter().copied().max_by_key(|node| (left(*node, resource), std::cmp::Reverse(*node)))?;

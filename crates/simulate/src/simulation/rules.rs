@@ -8,62 +8,62 @@ use crate::names::Name;
 use crate::node_set::NodeSet;
 
 /// The minimum pod count over a set of domains, and the number of domains.
-struct Fewest {
-    least: i32,
-    places: i32,
+struct DomainMinimum {
+    min: i32,
+    domain_count: i32,
 }
 
-impl Default for Fewest {
+impl Default for DomainMinimum {
     fn default() -> Self {
-        Self { least: i32::MAX, places: 0 }
+        Self { min: i32::MAX, domain_count: 0 }
     }
 }
 
-impl Fewest {
-    fn see(&mut self, count: i32) {
-        self.least = self.least.min(count);
-        self.places += 1;
+impl DomainMinimum {
+    fn observe(&mut self, count: i32) {
+        self.min = self.min.min(count);
+        self.domain_count += 1;
     }
 
     /// Returns the global minimum, which is zero if there are fewer domains than `minDomains`.
-    fn of(&self, min_domains: Option<i32>) -> i32 {
-        if min_domains.is_some_and(|domains| self.places < domains) { 0 } else { self.least }
+    fn global_minimum(&self, min_domains: Option<i32>) -> i32 {
+        if min_domains.is_some_and(|domains| self.domain_count < domains) { 0 } else { self.min }
     }
 }
 
 impl Simulator<'_> {
     /// Retains the nodes that satisfy all inter-pod rules for the pod.
-    pub(super) fn keep_by_rules(&self, open: &mut NodeSet, pod: &Pod, level: &Level) {
+    pub(super) fn retain_by_rules(&self, open: &mut NodeSet, pod: &Pod, level: &Level) {
         let rules = &self.cluster.topology.rules[pod.shape as usize];
         for group in level.rules.iter().chain(&rules.repelled_by) {
-            self.keep_by_rule(open, pod, level, *group);
+            self.retain_by_rule(open, pod, level, *group);
         }
     }
 
-    pub(super) fn keep_by_rule(&self, open: &mut NodeSet, pod: &Pod, level: &Level, number: u32) {
+    pub(super) fn retain_by_rule(&self, open: &mut NodeSet, pod: &Pod, level: &Level, number: u32) {
         let (group, domains) = self.group(number);
         let counts = &self.counts[number as usize];
         let counts_itself = self.counts_itself(pod, number);
         match group.kind {
             GroupKind::Spread { max_skew, .. } => {
-                let least = self.least(level, number);
-                open.keep(&domains.labelled);
+                let least = self.min_domain_count(level, number);
+                open.intersect_with(&domains.labeled);
                 for (value, count) in counts.iter() {
                     if count + i32::from(counts_itself) - least > max_skew {
                         domains.subtract(open, value);
                     }
                 }
             }
-            GroupKind::Affinity if counts.is_empty() && counts_itself => open.keep(&domains.labelled),
+            GroupKind::Affinity if counts.is_empty() && counts_itself => open.intersect_with(&domains.labeled),
             GroupKind::Affinity => {
                 let mut near = NodeSet::none(self.cluster.nodes.len());
                 counts.iter().filter(|(_, count)| *count > 0).for_each(|(value, _)| domains.add(&mut near, value));
-                open.keep(&near);
+                open.intersect_with(&near);
             }
-            GroupKind::AntiAffinity { .. } | GroupKind::Repelling => {
+            GroupKind::AntiAffinity { .. } | GroupKind::InverseAntiAffinity => {
                 // Karpenter only accepts domains that are known to be empty, so it rejects nodes without the label.
-                if self.is_karpenters {
-                    open.keep(&domains.labelled);
+                if self.uses_karpenter_rules {
+                    open.intersect_with(&domains.labeled);
                 }
                 counts.iter().filter(|(_, count)| *count > 0).for_each(|(value, _)| domains.subtract(open, value));
             }
@@ -82,53 +82,58 @@ impl Simulator<'_> {
 
     /// Returns the minimum pod count over a spread group's domains. kube-scheduler considers the domains of existing
     /// nodes. Karpenter also considers those that a new node could have.
-    fn least(&self, level: &Level, number: u32) -> i32 {
+    fn min_domain_count(&self, level: &Level, number: u32) -> i32 {
         let (group, domains) = self.group(number);
         let GroupKind::Spread { min_domains, .. } = group.kind else { return 0 };
         // Karpenter can always launch another node, which is an empty hostname domain.
-        if domains.is_host && self.is_karpenters {
+        if domains.is_host && self.uses_karpenter_rules {
             return 0;
         }
         let counts = &self.counts[number as usize];
-        let allowed = level.strict.of(domains.key);
-        let (mut among_nodes, mut possible) = (Fewest::default(), Fewest::default());
+        let allowed = level.strict.get_or_exists(domains.key);
+        let (mut among_nodes, mut possible) = (DomainMinimum::default(), DomainMinimum::default());
         let of_new_node = self.new_node.as_ref().and_then(|node| node.requirements.get(domains.key));
         let of_new_node = of_new_node.filter(|one| one.is_listed()).map_or(&[][..], |one| one.values());
         for domain in &domains.values {
-            let count = counts.of(domain.value);
-            let is_live = domain.nodes.iter().any(|node| self.takes_some.contains(*node))
+            let count = counts.get(domain.value);
+            let is_live = domain.nodes.iter().any(|node| self.accepts_pending_pods.contains(*node))
                 || (count > 0 && of_new_node == [domain.value]);
             if is_live && count == 0 {
                 return 0;
             }
             if is_live {
-                among_nodes.see(count);
+                among_nodes.observe(count);
             }
-            if (is_live || domain.is_offered || count > 0) && allowed.has(&self.cluster.names, domain.value) {
-                possible.see(count);
+            if (is_live || domain.is_offered || count > 0) && allowed.allows(&self.cluster.names, domain.value) {
+                possible.observe(count);
             }
         }
-        let least = among_nodes.of(min_domains);
-        if self.is_karpenters { least.min(possible.of(min_domains)) } else { least }
+        let least = among_nodes.global_minimum(min_domains);
+        if self.uses_karpenter_rules { least.min(possible.global_minimum(min_domains)) } else { least }
     }
 
     /// Narrows a new node's requirements to satisfy the pod's inter-pod rules, or returns the first group that fails.
-    pub(super) fn narrowed(&self, pod: &Pod, level: &Level, node: &Requirements) -> Result<Requirements, u32> {
+    pub(super) fn narrow_by_topology(
+        &self,
+        pod: &Pod,
+        level: &Level,
+        node: &Requirements,
+    ) -> Result<Requirements, u32> {
         let rules = &self.cluster.topology.rules[pod.shape as usize];
         let mut narrowed = node.clone();
         for number in level.rules.iter().chain(&rules.repelled_by) {
             let (group, &Domains { key, .. }) = self.group(*number);
             // For kube-scheduler, a node without the label has no anti-affinity conflicts.
-            if group.kind.is_anti_affinity() && *node.of(key) == Requirement::NOTHING {
+            if group.kind.is_anti_affinity() && *node.get_or_exists(key) == Requirement::NOTHING {
                 continue;
             }
-            let values = self.values(pod, level, *number, node);
+            let values = self.allowed_values(pod, level, *number, node);
             let values = Requirement::one_of(values);
-            if !node.of(key).meets(&self.cluster.names, &values) {
+            if !node.get_or_exists(key).intersects(&self.cluster.names, &values) {
                 return Err(*number);
             }
             narrowed.add(&self.cluster.names, key, &values);
-            if !narrowed.of(key).is_listed() {
+            if !narrowed.get_or_exists(key).is_listed() {
                 return Err(*number);
             }
         }
@@ -136,11 +141,11 @@ impl Simulator<'_> {
     }
 
     /// Returns the values of a rule's topology key that a new node can have.
-    fn values(&self, pod: &Pod, level: &Level, number: u32, node: &Requirements) -> Vec<Name> {
+    fn allowed_values(&self, pod: &Pod, level: &Level, number: u32, node: &Requirements) -> Vec<Name> {
         let names = &self.cluster.names;
         let (group, domains) = self.group(number);
         let counts = &self.counts[number as usize];
-        let (of_node, of_pod) = (node.of(domains.key), level.strict.of(domains.key));
+        let (of_node, of_pod) = (node.get_or_exists(domains.key), level.strict.get_or_exists(domains.key));
         let counts_itself = self.counts_itself(pod, number);
         let is_its_name = domains.is_host || self.cluster.host.is_some_and(|host| node.get(host) == Some(&*of_node));
         let mut known: Vec<Name> = if is_its_name {
@@ -150,27 +155,27 @@ impl Simulator<'_> {
         };
         known.sort_unstable();
         known.dedup();
-        known.retain(|value| of_node.has(names, *value));
+        known.retain(|value| of_node.allows(names, *value));
         match group.kind {
             GroupKind::Spread { max_skew, .. } => {
-                let least = self.least(level, number);
-                let skew = |value: &Name| counts.of(*value) + i32::from(counts_itself) - least;
+                let least = self.min_domain_count(level, number);
+                let skew = |value: &Name| counts.get(*value) + i32::from(counts_itself) - least;
                 known.retain(|value| skew(value) <= max_skew);
                 // Choose the domain with the fewest pods to keep the spread even.
-                let best = known.into_iter().min_by_key(|value| (counts.of(*value), names.text(*value)));
+                let best = known.into_iter().min_by_key(|value| (counts.get(*value), names.text(*value)));
                 best.into_iter().collect()
             }
             GroupKind::Affinity => {
-                known.retain(|value| of_pod.has(names, *value));
+                known.retain(|value| of_pod.allows(names, *value));
                 if counts.is_empty() && counts_itself {
                     let first = known.into_iter().min_by_key(|value| names.text(*value));
                     return first.into_iter().collect();
                 }
-                known.retain(|value| counts.of(*value) > 0);
+                known.retain(|value| counts.get(*value) > 0);
                 known
             }
-            GroupKind::AntiAffinity { .. } | GroupKind::Repelling => {
-                known.retain(|value| of_pod.has(names, *value) && counts.of(*value) == 0);
+            GroupKind::AntiAffinity { .. } | GroupKind::InverseAntiAffinity => {
+                known.retain(|value| of_pod.allows(names, *value) && counts.get(*value) == 0);
                 known
             }
         }

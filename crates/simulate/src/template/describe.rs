@@ -2,31 +2,31 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use super::{NoRoom, NodeTemplate, Predicted, TemplateDevice, TemplatePod, TemplateTaint};
-use crate::cluster::claims::{HeldDevices, is_by_class};
+use super::{NoRoom, NodeTemplate, PredictedNode, TemplateDevice, TemplatePod, TemplateTaint};
+use crate::cluster::claims::{AllocatedDevices, is_class_backed};
 use crate::cluster::daemons::{Daemon, PodSource};
 use crate::cluster::overhead::Outcome;
 use crate::cluster::{Cluster, Resource};
 use crate::devices::Allocation;
 use crate::fresh::PredictorInput;
-use crate::fresh::model::static_name;
-use crate::fresh::words::{AllocatedDevice, allocated};
+use crate::fresh::output::{AllocatedDevice, allocated};
+use crate::fresh::reference_node::static_name;
 use crate::ids::NodeId;
 use crate::objects::{Device, DeviceTaint};
-use crate::quantity::exactly;
+use crate::quantity::format_exact;
 
-pub(super) fn describe(cluster: &Cluster, rest: &PredictorInput, one: &Predicted) -> NodeTemplate {
+pub(super) fn describe(cluster: &Cluster, rest: &PredictorInput, one: &PredictedNode) -> NodeTemplate {
     let text = |name| cluster.text(name).to_owned();
     let node_pool = one.pool.map(|pool| cluster.pool_name(pool).to_owned());
     let pods: Vec<TemplatePod> =
         one.carried.pods.iter().map(|(daemon, outcome)| pod(cluster, one, daemon, outcome)).collect();
     let has = one.allocatable.iter().flat_map(|allocatable| {
         let resources = (0..).map(Resource).take(allocatable.len());
-        let own =
-            resources.filter(|resource| allocatable[resource.0 as usize] > 0 && !is_by_class(allocatable, *resource));
+        let own = resources
+            .filter(|resource| allocatable[resource.0 as usize] > 0 && !is_class_backed(allocatable, *resource));
         own.map(|resource| (resource, allocatable[resource.0 as usize] - one.carried.requests[resource.0 as usize]))
     });
-    let taints = one.likeness.taints.iter();
+    let taints = one.node_spec.taints.iter();
     NodeTemplate {
         from: match &one.model {
             Some(model) => cluster.node_name(model.node).to_owned(),
@@ -34,7 +34,7 @@ pub(super) fn describe(cluster: &Cluster, rest: &PredictorInput, one: &Predicted
         },
         node_pool,
         instance_type: one.instance_type.map(text),
-        labels: one.likeness.labels.iter().map(|(key, value)| (text(*key), text(*value))).collect(),
+        labels: one.node_spec.labels.iter().map(|(key, value)| (text(*key), text(*value))).collect(),
         taints: taints
             .map(|one| TemplateTaint { key: text(one.key), value: text(one.value), effect: text(one.effect) })
             .collect(),
@@ -47,17 +47,17 @@ pub(super) fn describe(cluster: &Cluster, rest: &PredictorInput, one: &Predicted
 
 fn amounts(cluster: &Cluster, amounts: impl Iterator<Item = (Resource, i64)>) -> BTreeMap<String, String> {
     let named = amounts.map(|(resource, amount)| (cluster.text(cluster.resources[resource.0 as usize]), amount));
-    named.map(|(name, amount)| (name.to_owned(), exactly(name, amount))).collect()
+    named.map(|(name, amount)| (name.to_owned(), format_exact(name, amount))).collect()
 }
 
-fn pod(cluster: &Cluster, one: &Predicted, daemon: &Daemon, outcome: &Outcome) -> TemplatePod {
+fn pod(cluster: &Cluster, one: &PredictedNode, daemon: &Daemon, outcome: &Outcome) -> TemplatePod {
     let requests = cluster.shapes[daemon.shape as usize].requests.iter().copied();
     TemplatePod {
         pod: daemon.full_name(&cluster.names),
         source: daemon.source,
         missing: one.model.as_ref().is_none_or(|model| !runs_on(cluster, daemon, model.node)),
         requests: amounts(cluster, requests.filter(|(resource, _)| *resource != Resource::PODS)),
-        devices: if let Outcome::Runs(own) = outcome { of_claims(cluster, one, daemon, own) } else { Vec::new() },
+        devices: if let Outcome::Runs(own) = outcome { claimed_devices(cluster, one, daemon, own) } else { Vec::new() },
         because: match outcome {
             Outcome::NoRoom(why) => Some(NoRoom { reason: why.reason, message: why.message.clone() }),
             Outcome::Runs(_) | Outcome::Unpredictable(_) => None,
@@ -79,19 +79,26 @@ pub(super) fn runs_on(cluster: &Cluster, daemon: &Daemon, node: NodeId) -> bool 
 }
 
 /// Returns the devices of a pod's own and shared ResourceClaims.
-fn of_claims(cluster: &Cluster, one: &Predicted, daemon: &Daemon, own: &[(usize, Allocation)]) -> Vec<AllocatedDevice> {
-    let Some(claims) = daemon.claims.map(|number| &cluster.devices.of_pods[number as usize]) else { return Vec::new() };
-    let on = Some((&*one.carried.machine, cluster.text(one.likeness.name)));
+fn claimed_devices(
+    cluster: &Cluster,
+    one: &PredictedNode,
+    daemon: &Daemon,
+    own: &[(usize, Allocation)],
+) -> Vec<AllocatedDevice> {
+    let Some(claims) = daemon.claims.map(|number| &cluster.devices.pod_claims[number as usize]) else {
+        return Vec::new();
+    };
+    let on = Some((&*one.carried.machine, cluster.text(one.node_spec.name)));
     let own = own.iter().map(|(place, allocation)| allocated(cluster, claims.all[*place].name, allocation, on));
     let shared =
         claims.shared().filter_map(|(claim, number)| match &cluster.devices.claims[number].held.as_ref()?.devices {
-            HeldDevices::Live(allocation) => Some(allocated(cluster, claim.name, allocation, None)),
-            HeldDevices::Fresh { .. } => None,
+            AllocatedDevices::Live(allocation) => Some(allocated(cluster, claim.name, allocation, None)),
+            AllocatedDevices::OnNewNode { .. } => None,
         });
     own.chain(shared).flatten().collect()
 }
 
-fn devices(cluster: &Cluster, rest: &PredictorInput, one: &Predicted, pods: &[TemplatePod]) -> Vec<TemplateDevice> {
+fn devices(cluster: &Cluster, rest: &PredictorInput, one: &PredictedNode, pods: &[TemplatePod]) -> Vec<TemplateDevice> {
     let (machine, usage) = (&one.carried.machine, &one.carried.usage);
     let inventory = &machine.inventory;
     let published = machine.slices.iter().flat_map(|slice| {
@@ -102,24 +109,24 @@ fn devices(cluster: &Cluster, rest: &PredictorInput, one: &Predicted, pods: &[Te
     let told = inventory.devices().filter_map(|id| {
         let info = inventory.device(id);
         let device = published.get(&(info.driver, info.pool, info.name))?;
-        let pool = machine.pool_on(info.pool, cluster.text(one.likeness.name));
+        let pool = machine.pool_on(info.pool, cluster.text(one.node_spec.name));
         let is_it = |one: &AllocatedDevice| {
             (&*one.driver, &one.pool, &*one.device) == (info.driver, &pool, info.name) && !one.admin_access
         };
         let taken_by: Vec<String> =
             pods.iter().filter(|pod| pod.devices.iter().any(is_it)).map(|pod| pod.pod.clone()).collect();
-        let left = usage.left(inventory, id);
+        let left = usage.remaining_capacity(inventory, id);
         let has_more = if left.is_empty() {
             usage.is_free(id) || device.allow_multiple_allocations
         } else {
             left.values().all(|left| left.milli() > 0)
         };
-        let taints = device.taints.iter().chain(by_rules(cluster, rest, info.driver, info.name));
+        let taints = device.taints.iter().chain(taints_from_rules(cluster, rest, info.driver, info.name));
         Some(TemplateDevice {
             driver: info.driver.to_owned(),
             device: info.name.to_owned(),
             free: has_more && !unusable.contains(&(info.driver, info.pool)),
-            left: left.iter().map(|(name, amount)| (name.clone(), exactly(name, amount.milli()))).collect(),
+            left: left.iter().map(|(name, amount)| (name.clone(), format_exact(name, amount.milli()))).collect(),
             taints: taints
                 .map(|one| TemplateTaint { key: one.key.clone(), value: one.value.clone(), effect: one.effect.clone() })
                 .collect(),
@@ -132,7 +139,7 @@ fn devices(cluster: &Cluster, rest: &PredictorInput, one: &Predicted, pods: &[Te
 }
 
 /// Returns the taints that DeviceTaintRules apply to this device regardless of its pool.
-fn by_rules<'a>(
+fn taints_from_rules<'a>(
     cluster: &Cluster,
     rest: &'a PredictorInput,
     driver: &'a str,

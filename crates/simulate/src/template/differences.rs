@@ -4,21 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::labels::{HOSTNAME, INSTANCE_TYPE};
 
-use super::Predicted;
+use super::PredictedNode;
 use crate::cluster::Cluster;
-use crate::cluster::claims::is_by_class;
-use crate::cluster::machine::id;
-use crate::fresh::model::{is_zonal, static_name};
-use crate::fresh::published::Published;
+use crate::cluster::claims::is_class_backed;
+use crate::cluster::machine::attribute_id;
+use crate::fresh::published::PublishedDevices;
+use crate::fresh::reference_node::{is_zonal, static_name};
 use crate::ids::NodeId;
 use crate::objects::DeviceAttribute;
 use crate::quantity::humanize;
 
 /// The maximum number of differing values that one sentence lists.
-const NAMED_VALUES: usize = 3;
+const MAX_LISTED_VALUES: usize = 3;
 
 /// The maximum number of sentences. The rest are only counted.
-const MOST: usize = 40;
+const MAX_SENTENCES: usize = 40;
 
 /// The value shown for a property that a node does not have.
 const NONE: &str = "none";
@@ -27,17 +27,18 @@ const NONE: &str = "none";
 type Facts = BTreeMap<(u8, String), String>;
 
 /// Returns one sentence for each property in which a node differs from the reference node.
-pub(super) fn differences(cluster: &Cluster, published: &Published<'_>, one: &Predicted) -> Vec<String> {
+pub(super) fn differences(cluster: &Cluster, published: &PublishedDevices<'_>, one: &PredictedNode) -> Vec<String> {
     let Some(model) = &one.model else { return Vec::new() };
     let own = facts(cluster, published, one, model.node, true);
     let mut others: BTreeMap<(u8, String), BTreeMap<String, Vec<NodeId>>> = BTreeMap::new();
     let of_pool = cluster.nodes.iter_enumerated().filter(|(_, node)| node.pool.is_some() && node.pool == one.pool);
-    for (number, node) in of_pool.filter(|(number, node)| *number != model.node && node.is_there && node.is_initialized)
+    for (number, node) in
+        of_pool.filter(|(number, node)| *number != model.node && node.has_node_object && node.is_initialized)
     {
         // Nodes of another instance type are expected to differ in all properties that depend on the type.
         let is_alike = node.instance_type == one.instance_type;
         let its = facts(cluster, published, one, number, is_alike);
-        let topics = its.keys().chain(own.keys().filter(|(order, _)| is_alike || *order < OF_TYPE));
+        let topics = its.keys().chain(own.keys().filter(|(order, _)| is_alike || *order < FIRST_TYPE_DEPENDENT));
         for topic in topics.collect::<BTreeSet<_>>().into_iter().filter(|topic| own.get(*topic) != its.get(*topic)) {
             let value = its.get(topic).map_or(NONE, String::as_str).to_owned();
             others.entry(topic.clone()).or_default().entry(value).or_default().push(number);
@@ -46,27 +47,33 @@ pub(super) fn differences(cluster: &Cluster, published: &Published<'_>, one: &Pr
     let sentence = |(topic, values): (&(u8, String), &BTreeMap<String, Vec<NodeId>>)| {
         let mut values: Vec<_> = values.iter().collect();
         values.sort_by_key(|(_, nodes)| std::cmp::Reverse(nodes.len()));
-        let named = values.iter().take(NAMED_VALUES).map(|(value, nodes)| match nodes.len() {
+        let named = values.iter().take(MAX_LISTED_VALUES).map(|(value, nodes)| match nodes.len() {
             1 => format!(", {value} on {}", cluster.node_name(nodes[0])),
             count => format!(", {value} on {} and {} more", cluster.node_name(nodes[0]), count - 1),
         });
-        let more = if values.len() > NAMED_VALUES { ", and others" } else { "" };
+        let more = if values.len() > MAX_LISTED_VALUES { ", and others" } else { "" };
         let (its, model) = (own.get(topic).map_or(NONE, String::as_str), cluster.node_name(model.node));
         format!("{}: {its} on {model}{}{more}", topic.1, named.collect::<String>())
     };
-    let mut sentences: Vec<String> = others.iter().take(MOST).map(sentence).collect();
-    sentences.extend((others.len() > MOST).then(|| format!("and {} more", others.len() - MOST)));
+    let mut sentences: Vec<String> = others.iter().take(MAX_SENTENCES).map(sentence).collect();
+    sentences.extend((others.len() > MAX_SENTENCES).then(|| format!("and {} more", others.len() - MAX_SENTENCES)));
     sentences
 }
 
 /// Properties with this display order or higher depend on the instance type.
-const OF_TYPE: u8 = 3;
+const FIRST_TYPE_DEPENDENT: u8 = 3;
 
-fn facts(cluster: &Cluster, published: &Published<'_>, one: &Predicted, number: NodeId, is_alike: bool) -> Facts {
+fn facts(
+    cluster: &Cluster,
+    published: &PublishedDevices<'_>,
+    one: &PredictedNode,
+    number: NodeId,
+    is_alike: bool,
+) -> Facts {
     let (node, names) = (&cluster.nodes[number], &cluster.names);
     let mut facts = Facts::new();
     facts.extend(node.instance_type.map(|name| ((0, "instance type".to_owned()), cluster.text(name).to_owned())));
-    for taint in node.taints.iter().filter(|taint| !taint.passes(names)) {
+    for taint in node.taints.iter().filter(|taint| !taint.is_ephemeral(names)) {
         facts.insert((1, format!("taint {}", taint.text(names))), "set".to_owned());
     }
     for pod in node.pods.iter().map(|pod| &cluster.pods[*pod]) {
@@ -84,29 +91,29 @@ fn facts(cluster: &Cluster, published: &Published<'_>, one: &Predicted, number: 
     devices(&mut facts, published, one, cluster.text(node.name));
     let allocatable = &cluster.allocatables[number];
     for ((resource, name), amount) in (0..).map(crate::cluster::Resource).zip(&cluster.resources).zip(allocatable) {
-        if *amount > 0 && !is_by_class(allocatable, resource) {
+        if *amount > 0 && !is_class_backed(allocatable, resource) {
             facts.insert((5, format!("allocatable {}", cluster.text(*name))), humanize(cluster.text(*name), *amount));
         }
     }
     for (key, value) in node.labels.iter().filter(|(_, value)| *value != node.name) {
         let key = cluster.text(*key);
         // Pools normally span zones, so zonal labels are not reported.
-        if key != HOSTNAME && id(key) != id(INSTANCE_TYPE) && !is_zonal(key) {
+        if key != HOSTNAME && attribute_id(key) != attribute_id(INSTANCE_TYPE) && !is_zonal(key) {
             facts.insert((7, format!("label {key}")), format!("{:?}", cluster.text(*value)));
         }
     }
     facts
 }
 
-fn devices(facts: &mut Facts, published: &Published<'_>, one: &Predicted, node: &str) {
-    let slices = published.of(node);
+fn devices(facts: &mut Facts, published: &PublishedDevices<'_>, one: &PredictedNode, node: &str) {
+    let slices = published.slices_for_node(node);
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     let mut values: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for (driver, device) in slices.iter().flat_map(|slice| slice.devices.iter().map(|device| (&*slice.driver, device)))
     {
         *counts.entry(driver).or_default() += 1;
         for (name, value) in
-            device.attributes.iter().filter(|(name, _)| !one.carried.machine.identifying.contains(id(name)))
+            device.attributes.iter().filter(|(name, _)| !one.carried.machine.identifying.contains(attribute_id(name)))
         {
             values.entry(format!("attribute {name} of {driver}")).or_default().insert(attribute(value));
         }
@@ -121,7 +128,9 @@ fn devices(facts: &mut Facts, published: &Published<'_>, one: &Predicted, node: 
         }
     }
     facts.extend(
-        counts.into_iter().map(|(driver, count)| ((OF_TYPE, format!("devices of {driver}")), count.to_string())),
+        counts
+            .into_iter()
+            .map(|(driver, count)| ((FIRST_TYPE_DEPENDENT, format!("devices of {driver}")), count.to_string())),
     );
     facts.extend(values.into_iter().map(|(topic, values)| ((4, topic), Vec::from_iter(values).join(" and "))));
 }

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::cluster::daemons::PodSource;
-use crate::fresh::words::{AllocatedDevice, Unpredictable};
+use crate::fresh::output::{AllocatedDevice, Unpredictable};
 use crate::reason::Reason;
 use crate::unread::Unread;
 

@@ -29,7 +29,7 @@ fn taints(keys: &[&str]) -> Value {
 }
 
 #[test]
-fn the_model_is_the_newest_node_that_is_ready_has_started_and_has_not_drifted_then_by_name() {
+fn reference_node_is_newest_healthy_node_then_by_name() {
     let scene = Scene::default().pool("general", &json!({})).node("a", "general", &created(1)).node(
         "c",
         "general",
@@ -50,7 +50,7 @@ fn the_model_is_the_newest_node_that_is_ready_has_started_and_has_not_drifted_th
 }
 
 #[test]
-fn a_fresh_node_has_its_own_name_and_only_the_taints_that_every_node_gets() {
+fn new_node_has_own_name_and_only_common_taints() {
     let of_state =
         ["node.kubernetes.io/disk-pressure", "node.cilium.io/agent-not-ready", "DeletionCandidateOfClusterAutoscaler"];
     let scene = group(&["a", "b"])
@@ -66,7 +66,7 @@ fn a_fresh_node_has_its_own_name_and_only_the_taints_that_every_node_gets() {
 }
 
 #[test]
-fn a_node_pool_without_nodes_is_its_cheapest_type_that_holds_its_daemon_sets_all_of_which_are_missing() {
+fn empty_node_pool_uses_cheapest_type_that_fits_daemon_sets() {
     let own = json!({"metadata": {"labels": {"team": "ml"}}, "spec": {"taints": taints(&["gpu"]), "startupTaints": taints(&["boot"])}});
     let tolerant = json!({"tolerations": [{"key": "gpu", "operator": "Exists"}], "nodeSelector": {"team": "ml", "kubernetes.io/os": "linux"}});
     let scene = Scene::default()
@@ -85,7 +85,7 @@ fn a_node_pool_without_nodes_is_its_cheapest_type_that_holds_its_daemon_sets_all
 }
 
 #[test]
-fn static_pods_come_first_then_daemon_sets_by_priority_and_one_without_room_takes_nothing() {
+fn static_pods_are_placed_before_daemon_sets_by_priority() {
     let port = json!({"hostNetwork": true, "containers": [{"name": "main", "ports": [{"containerPort": 80}]}]});
     let mirror = json!({"metadata": {"annotations": {"kubernetes.io/config.mirror": "x"}},
         "spec": {"containers": [{"name": "main", "ports": [{"hostPort": 80}], "resources": {"requests": {"cpu": "1"}}}]}});
@@ -110,7 +110,7 @@ fn static_pods_come_first_then_daemon_sets_by_priority_and_one_without_room_take
 }
 
 #[test]
-fn a_live_pod_counts_with_what_webhooks_added_only_while_it_is_of_the_current_template() {
+fn live_pod_requests_are_used_only_for_current_template() {
     let generation = |number: &str| json!({"metadata": {"labels": {"pod-template-generation": number}}});
     let scene = group(&["a"])
         .daemon_set("agent", "1", &json!({}))
@@ -121,7 +121,7 @@ fn a_live_pod_counts_with_what_webhooks_added_only_while_it_is_of_the_current_te
 }
 
 #[test]
-fn a_missing_pod_takes_what_admission_would_give_it_and_what_that_hangs_on_is_named_where_it_was_not_read() {
+fn missing_pod_gets_admission_defaults_or_reports_unread_kinds() {
     let scene =
         group(&["a"]).daemon_set("agent", "0", &json!({"runtimeClassName": "kata", "containers": [{"name": "main"}]}));
     let unread = |scene: &Scene| scene.templates().unread.into_iter().map(|one| one.kind).collect::<Vec<_>>();
@@ -135,7 +135,7 @@ fn a_missing_pod_takes_what_admission_would_give_it_and_what_that_hangs_on_is_na
 }
 
 #[test]
-fn a_node_can_be_named_for_the_model_and_an_unknown_name_says_what_to_do() {
+fn named_node_is_reference_and_unknown_name_gives_advice() {
     let scene = group(&["a", "b"]).change("b", &json!({"status": {"allocatable": {"cpu": "3"}}}));
     let of = |name: &str| templates(scene.builder(), now(), Options::default(), &[name.to_owned()]);
     let template = of("b").unwrap().templates.remove(0);

@@ -106,7 +106,7 @@ impl Scene {
     }
 
     /// Adds a ResourceSlice to the most recently added instance type.
-    pub(crate) fn bringing(mut self, slice: Value) -> Self {
+    pub(crate) fn with_type_slice(mut self, slice: Value) -> Self {
         self.types.last_mut().unwrap().resource_slices.push(serde_json::from_value(slice).unwrap());
         self
     }

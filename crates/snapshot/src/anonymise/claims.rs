@@ -24,7 +24,7 @@ fn text(value: &Value) -> String {
 
 impl Claims {
     /// Records the claims for a pod's ephemeral volumes.
-    pub(super) fn note(&mut self, kind: Kind, object: &Value) {
+    pub(super) fn record(&mut self, kind: Kind, object: &Value) {
         if kind != Kind::Pod {
             return;
         }
@@ -38,15 +38,15 @@ impl Claims {
     }
 
     /// Returns the ephemeral claim that the object is or, for a PersistentVolume, is bound to.
-    pub(super) fn of(&self, kind: Kind, object: &Value) -> Option<&Claim> {
-        let place = place(kind)?;
+    pub(super) fn find(&self, kind: Kind, object: &Value) -> Option<&Claim> {
+        let place = claim_pointer(kind)?;
         let claim = object.pointer(place)?;
         self.0.get(&(text(&claim["namespace"]), text(&claim["name"])))
     }
 }
 
 /// Returns the JSON pointer to the claim's namespace and name in an object of this kind.
-fn place(kind: Kind) -> Option<&'static str> {
+fn claim_pointer(kind: Kind) -> Option<&'static str> {
     match kind {
         Kind::PersistentVolumeClaim => Some("/metadata"),
         Kind::PersistentVolume => Some("/spec/claimRef"),
@@ -57,7 +57,7 @@ fn place(kind: Kind) -> Option<&'static str> {
 impl Claim {
     /// Rebuilds the claim's name from the new names of its pod and volume.
     pub(super) fn rename(&self, kind: Kind, object: &mut Value, names: &mut dyn Rename) {
-        if let Some(claim) = place(kind).and_then(|place| object.pointer_mut(place)) {
+        if let Some(claim) = claim_pointer(kind).and_then(|place| object.pointer_mut(place)) {
             claim["name"] = format!("{}-{}", names.name(&self.pod), names.name(&self.volume)).into();
         }
     }

@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 use super::Rename;
 
 /// Fields whose values are times, quantities or Kubernetes keywords. A field that is in no list here contains a name.
-const WORDS: [&str; 34] = [
+const KEYWORD_FIELDS: [&str; 34] = [
     "accessModes",
     "attacher",
     "consolidateAfter",
@@ -46,14 +46,14 @@ const WORDS: [&str; 34] = [
 ];
 
 /// Fields that contain keys of labels, taints or scheduling gates.
-const KEYS: [&str; 6] =
+const KEY_FIELDS: [&str; 6] =
     ["key", "topologyKey", "matchLabelKeys", "mismatchLabelKeys", "schedulingGates", "extendedResourceName"];
 
 /// Fields that are maps of labels or annotations.
-const LABELS: [&str; 4] = ["annotations", "labels", "matchLabels", "nodeSelector"];
+const LABEL_FIELDS: [&str; 4] = ["annotations", "labels", "matchLabels", "nodeSelector"];
 
 /// Fields that map resource names to quantities.
-const AMOUNTS: [&str; 11] = [
+const QUANTITY_FIELDS: [&str; 11] = [
     "allocatable",
     "allocatedResources",
     "capacity",
@@ -69,7 +69,7 @@ const AMOUNTS: [&str; 11] = [
 
 /// Fields in `resource.k8s.io` that are preserved with all their content. CEL selectors are not rewritten, so the
 /// device properties that they can read must not change either. The remaining fields are API keywords.
-const OF_DEVICES: [&str; 11] = [
+const PRESERVED_DEVICE_FIELDS: [&str; 11] = [
     "allocationMode",
     "apiGroup",
     "attributes",
@@ -84,13 +84,13 @@ const OF_DEVICES: [&str; 11] = [
 ];
 
 /// Prefix of the extended resource name with which a container requests a device of a DeviceClass.
-const OF_DEVICE_CLASS: &str = "deviceclass.resource.kubernetes.io/";
+const DEVICE_CLASS_PREFIX: &str = "deviceclass.resource.kubernetes.io/";
 
 /// The PriorityClasses that every cluster has.
 const SYSTEM_PRIORITIES: [&str; 2] = ["system-cluster-critical", "system-node-critical"];
 
 /// Domains of public projects, whose keys are not sensitive.
-const PUBLIC: [&str; 22] = [
+const PUBLIC_DOMAINS: [&str; 22] = [
     "amazon.com",
     "amazonaws.com",
     "amd.com",
@@ -117,7 +117,7 @@ const PUBLIC: [&str; 22] = [
 
 /// Key prefixes of labels and annotations that describe a node or volume: zones, instance types, architectures, prices
 /// and feature flags. Their values are preserved.
-const PROPERTIES: [&str; 27] = [
+const PROPERTY_PREFIXES: [&str; 27] = [
     "beta.kubernetes.io/",
     "cloud.google.com/gke-provisioning",
     "cloud.google.com/gke-spot",
@@ -148,28 +148,28 @@ const PROPERTIES: [&str; 27] = [
 ];
 
 /// Suffixes of topology keys whose values are locations. Other topology keys, as of local volume drivers, name hosts.
-const PLACES: [&str; 3] = ["/region", "/zone", "/zone-id"];
+const LOCATION_SUFFIXES: [&str; 3] = ["/region", "/zone", "/zone-id"];
 
 /// Keys whose values are object names, even if they look like numbers.
-const NAMING: [&str; 4] = [HOSTNAME, node_pool::KARPENTER, "kubernetes.io/metadata.name", "metadata.name"];
+const OBJECT_NAME_KEYS: [&str; 4] = [HOSTNAME, node_pool::KARPENTER, "kubernetes.io/metadata.name", "metadata.name"];
 
 /// Replaces the names in all fields of an object.
 pub(super) fn rename(kind: Kind, object: &mut Value, names: &mut dyn Rename) {
     // Volumes refer to a CSIDriver by its name, which is public.
     let name = match kind {
         Kind::CsiDriver => Some(object["metadata"]["name"].clone()),
-        Kind::Pod => static_pod(object, names).map(Value::from),
+        Kind::Pod => static_pod_name(object, names).map(Value::from),
         _ => None,
     };
-    let kept: &[&str] = if kind.group() == Kind::ResourceSlice.group() { &OF_DEVICES } else { &[] };
-    value(object, "", kept, names);
+    let kept: &[&str] = if kind.group() == Kind::ResourceSlice.group() { &PRESERVED_DEVICE_FIELDS } else { &[] };
+    rename_value(object, "", kept, names);
     if let Some(name) = name {
         object["metadata"]["name"] = name;
     }
 }
 
 /// Returns the new name of a static pod. It keeps the form `<name>-<node>`, which identifies the pod across nodes.
-fn static_pod(pod: &Value, names: &mut dyn Rename) -> Option<String> {
+fn static_pod_name(pod: &Value, names: &mut dyn Rename) -> Option<String> {
     pod["metadata"]["annotations"].get("kubernetes.io/config.mirror")?;
     let node = pod["spec"]["nodeName"].as_str()?;
     let own = pod["metadata"]["name"].as_str()?.strip_suffix(node)?.strip_suffix('-')?;
@@ -177,7 +177,7 @@ fn static_pod(pod: &Value, names: &mut dyn Rename) -> Option<String> {
 }
 
 /// Replaces the names in the value of `field`, unless the field is in `kept`.
-fn value(value: &mut Value, field: &str, kept: &[&str], names: &mut dyn Rename) {
+fn rename_value(value: &mut Value, field: &str, kept: &[&str], names: &mut dyn Rename) {
     match value {
         _ if kept.contains(&field) => {}
         Value::String(text) if SYSTEM_PRIORITIES.contains(&&**text) => {}
@@ -186,55 +186,57 @@ fn value(value: &mut Value, field: &str, kept: &[&str], names: &mut dyn Rename) 
             *text = text.split('/').map(|name| names.name(name)).collect::<Vec<_>>().join("/");
         }
         Value::String(text) if field == "hostIP" && matches!(&**text, "0.0.0.0" | "::") => {}
-        Value::String(text) if field == "message" => *text = message(text, names),
-        Value::String(text) if field == "apiVersion" || KEYS.contains(&field) => *text = key(text, names),
-        Value::String(text) if !WORDS.contains(&field) && !text.is_empty() => *text = names.name(text),
-        Value::Array(items) => items.iter_mut().for_each(|item| self::value(item, field, kept, names)),
+        Value::String(text) if field == "message" => *text = rename_in_message(text, names),
+        Value::String(text) if field == "apiVersion" || KEY_FIELDS.contains(&field) => *text = rename_key(text, names),
+        Value::String(text) if !KEYWORD_FIELDS.contains(&field) && !text.is_empty() => *text = names.name(text),
+        Value::Array(items) => items.iter_mut().for_each(|item| self::rename_value(item, field, kept, names)),
         // A pod's `nodeSelector` contains labels, but a device's contains selector terms.
-        Value::Object(map) if LABELS.contains(&field) && map.values().all(Value::is_string) => labels(map, names),
-        // A container's `requests` are quantities, but a ResourceClaim's are objects with names.
-        Value::Object(map) if AMOUNTS.contains(&field) && !map.contains_key("name") => {
-            *map = std::mem::take(map).into_iter().map(|(name, amount)| (key(&name, names), amount)).collect();
+        Value::Object(map) if LABEL_FIELDS.contains(&field) && map.values().all(Value::is_string) => {
+            rename_labels(map, names);
         }
-        Value::Object(map) => entries(map, field, kept, names),
+        // A container's `requests` are quantities, but a ResourceClaim's are objects with names.
+        Value::Object(map) if QUANTITY_FIELDS.contains(&field) && !map.contains_key("name") => {
+            *map = std::mem::take(map).into_iter().map(|(name, amount)| (rename_key(&name, names), amount)).collect();
+        }
+        Value::Object(map) => rename_entries(map, field, kept, names),
         _ => {}
     }
 }
 
-fn entries(map: &mut Map<String, Value>, field: &str, kept: &[&str], names: &mut dyn Rename) {
+fn rename_entries(map: &mut Map<String, Value>, field: &str, kept: &[&str], names: &mut dyn Rename) {
     let about = map.get("key").and_then(Value::as_str).map(str::to_owned);
     for (name, value) in map {
         match (about.as_deref(), name.as_str(), value) {
-            (Some(about), "value", Value::String(text)) => *text = label(about, text, names),
+            (Some(about), "value", Value::String(text)) => *text = rename_label_value(about, text, names),
             (Some(about), "values", Value::Array(texts)) => {
                 for text in texts {
                     if let Value::String(text) = text {
-                        *text = label(about, text, names);
+                        *text = rename_label_value(about, text, names);
                     }
                 }
             }
             (_, "name", _) if field == "drivers" => {}
-            (_, "name", Value::String(text)) if field == "schedulingGates" => *text = key(text, names),
-            (_, name, value) => self::value(value, name, kept, names),
+            (_, "name", Value::String(text)) if field == "schedulingGates" => *text = rename_key(text, names),
+            (_, name, value) => self::rename_value(value, name, kept, names),
         }
     }
 }
 
-fn labels(map: &mut Map<String, Value>, names: &mut dyn Rename) {
+fn rename_labels(map: &mut Map<String, Value>, names: &mut dyn Rename) {
     let renamed = std::mem::take(map).into_iter().map(|(name, value)| {
-        let value = value.as_str().map_or(Value::Null, |text| label(&name, text, names).into());
-        (key(&name, names), value)
+        let value = value.as_str().map_or(Value::Null, |text| rename_label_value(&name, text, names).into());
+        (rename_key(&name, names), value)
     });
     *map = renamed.collect();
 }
 
 /// Replaces a label, taint or resource key if its prefix is a private domain.
-fn key(key: &str, names: &mut dyn Rename) -> String {
-    if let Some(class) = key.strip_prefix(OF_DEVICE_CLASS) {
-        return format!("{OF_DEVICE_CLASS}{}", names.name(class));
+fn rename_key(key: &str, names: &mut dyn Rename) -> String {
+    if let Some(class) = key.strip_prefix(DEVICE_CLASS_PREFIX) {
+        return format!("{DEVICE_CLASS_PREFIX}{}", names.name(class));
     }
     let is_public = |domain: &str| {
-        PUBLIC
+        PUBLIC_DOMAINS
             .iter()
             .any(|public| domain.strip_suffix(public).is_some_and(|rest| rest.is_empty() || rest.ends_with('.')))
     };
@@ -245,16 +247,16 @@ fn key(key: &str, names: &mut dyn Rename) -> String {
 }
 
 /// Replaces the value of a label or taint if it is a name.
-fn label(key: &str, value: &str, names: &mut dyn Rename) -> String {
-    let is_property = PROPERTIES.iter().any(|property| key.starts_with(property));
-    let is_place = key.starts_with("topology.") && PLACES.iter().any(|place| key.ends_with(place));
-    let is_naming = NAMING.contains(&key) || node_pool::GROUPS.contains(&key);
+fn rename_label_value(key: &str, value: &str, names: &mut dyn Rename) -> String {
+    let is_property = PROPERTY_PREFIXES.iter().any(|property| key.starts_with(property));
+    let is_place = key.starts_with("topology.") && LOCATION_SUFFIXES.iter().any(|place| key.ends_with(place));
+    let is_naming = OBJECT_NAME_KEYS.contains(&key) || node_pool::GROUPS.contains(&key);
     let is_switch = !is_naming && (matches!(value, "true" | "false") || value.parse::<f64>().is_ok());
     if value.is_empty() || is_property || is_place || is_switch { value.to_owned() } else { names.name(value) }
 }
 
 /// Replaces the names in Karpenter's `Nominated` Event message: `… on: nodeclaim/NAME, node/NAME`.
-fn message(text: &str, names: &mut dyn Rename) -> String {
+fn rename_in_message(text: &str, names: &mut dyn Rename) -> String {
     let words = text.split_inclusive([' ', ',']).map(|word| match word.split_once('/') {
         Some((kind, name)) => {
             let end = name.trim_end_matches([' ', ',']).len();

@@ -1,11 +1,11 @@
 //! Splits block-style YAML documents into objects, using only indentation.
 
-use super::LOG;
-use super::collector::{Collector, List};
+use super::LOG_START;
+use super::collector::{Collector, ListReader};
 use crate::decode::type_of;
 use crate::error::{Cause, LineError};
 use crate::kinds::TypeMeta;
-use crate::plain::belongs;
+use crate::plain::block_line_has_content;
 use crate::stray_lines;
 use crate::syntax::Syntax;
 use crate::text::Text;
@@ -17,7 +17,7 @@ pub(super) fn document(text: &mut Text<'_>, gathering: &mut Collector) -> Result
         base += 1;
     }
     if is_item(text.rest(), base) {
-        let mut list = List::new(gathering, Syntax::Block, text.line(), &TypeMeta::default());
+        let mut list = ListReader::new(gathering, Syntax::Block, text.line(), &TypeMeta::default());
         items(text, base, &mut list, false)?;
         return list.end(&TypeMeta::default());
     }
@@ -26,7 +26,7 @@ pub(super) fn document(text: &mut Text<'_>, gathering: &mut Collector) -> Result
         let end = text.line_end(at)?;
         let line = text.rest()[at..end].trim_ascii_end();
         let entry = line.get(base..).unwrap_or_default();
-        if let Some(cause) = stray_lines::problem(entry) {
+        if let Some(cause) = stray_lines::check_line(entry) {
             return Err(LineError::at(text.line_at(at), cause));
         }
         if entry == b"items:" {
@@ -34,8 +34,8 @@ pub(super) fn document(text: &mut Text<'_>, gathering: &mut Collector) -> Result
         }
         at = block_end(text, end, base + 1, true)?;
     }
-    gathering.may_be_cut = !text.rest()[..at].ends_with(b"\n");
-    gathering.one(&text.rest()[..at], Syntax::Block, text.line())?;
+    gathering.may_be_truncated = !text.rest()[..at].ends_with(b"\n");
+    gathering.read_single(&text.rest()[..at], Syntax::Block, text.line())?;
     text.advance(at);
     Ok(())
 }
@@ -51,19 +51,19 @@ fn list(
     let mut type_ = part_type(&text.rest()[..items_line.0], line)?;
     if !type_.kind.is_empty() && !type_.kind.ends_with("List") {
         let at = document_end(text)?;
-        gathering.one(&text.rest()[..at], Syntax::Block, line)?;
+        gathering.read_single(&text.rest()[..at], Syntax::Block, line)?;
         text.advance(at);
         return Ok(());
     }
     text.advance(items_line.1);
-    let mut list = List::new(gathering, Syntax::Block, line, &type_);
+    let mut list = ListReader::new(gathering, Syntax::Block, line, &type_);
     let mut column = 0;
-    pass_over_comments(text)?;
+    skip_comments(text)?;
     while text.byte(column)? == Some(b' ') {
         column += 1;
     }
     if column >= base && is_item(text.rest(), column) {
-        items(text, column, &mut list, type_.breaks_off())?;
+        items(text, column, &mut list, type_.is_truncated_list())?;
     }
     let mut at = 0;
     while !is_end(text, at, first)? {
@@ -71,7 +71,7 @@ fn list(
         if text.rest()[at..end].trim_ascii() == b"items:" {
             return Err(LineError::at(text.line_at(at), Cause::SecondList));
         }
-        if let Some(cause) = stray_lines::problem(text.rest()[at..end].trim_ascii_end()) {
+        if let Some(cause) = stray_lines::check_line(text.rest()[at..end].trim_ascii_end()) {
             return Err(LineError::at(text.line_at(at), cause));
         }
         at = block_end(text, end, base + 1, true)?;
@@ -83,8 +83,8 @@ fn list(
     if type_.kind.is_empty() {
         type_.kind = rest.kind;
     }
-    if type_.breaks_off() {
-        return Err(LineError::at(text.line_at(at), Cause::BreaksOff("a list")));
+    if type_.is_truncated_list() {
+        return Err(LineError::at(text.line_at(at), Cause::Truncated("a list")));
     }
     text.advance(at);
     list.end(&type_)
@@ -100,14 +100,14 @@ fn part_type(text: &[u8], line: u64) -> Result<TypeMeta, LineError> {
 }
 
 /// Reads the list items whose dashes are in `column`. With `has_more`, the input must continue after the last item.
-fn items(text: &mut Text<'_>, column: usize, list: &mut List<'_>, has_more: bool) -> Result<(), LineError> {
+fn items(text: &mut Text<'_>, column: usize, list: &mut ListReader<'_>, has_more: bool) -> Result<(), LineError> {
     let mut item = Vec::new();
     while text.byte(column + 1)?.is_some() && is_item(text.rest(), column) {
         let line = text.line();
         let end = text.line_end(0).and_then(|end| block_end(text, end, column + 1, false));
         let end = end.map_err(|cause| LineError::at(line, cause))?;
         if has_more && text.byte(end)?.is_none() {
-            return Err(LineError::at(line, Cause::BreaksOff("a list item")));
+            return Err(LineError::at(line, Cause::Truncated("a list item")));
         }
         // Without its dash, the item is a standalone document.
         item.clear();
@@ -122,7 +122,7 @@ fn items(text: &mut Text<'_>, column: usize, list: &mut List<'_>, has_more: bool
 }
 
 /// Advances past blank lines and comments.
-fn pass_over_comments(text: &mut Text<'_>) -> Result<(), Cause> {
+fn skip_comments(text: &mut Text<'_>) -> Result<(), Cause> {
     loop {
         let end = text.line_end(0)?;
         let line = text.rest()[..end].trim_ascii();
@@ -144,11 +144,11 @@ fn is_item(line: &[u8], column: usize) -> bool {
 /// set, list items one column to the left are still part of the block.
 fn block_end(text: &mut Text<'_>, mut offset: usize, floor: usize, is_list: bool) -> Result<usize, Cause> {
     loop {
-        if text.rest().len() <= offset.saturating_add(floor).saturating_add(2) && text.more()? {
+        if text.rest().len() <= offset.saturating_add(floor).saturating_add(2) && text.read_more()? {
             continue;
         }
         let line = text.rest().get(offset..).unwrap_or_default();
-        if line.is_empty() || belongs(line, floor, is_list).is_none() {
+        if line.is_empty() || block_line_has_content(line, floor, is_list).is_none() {
             return Ok(offset);
         }
         offset = text.line_end(offset)?;
@@ -163,13 +163,16 @@ fn first_key(document: &[u8]) -> Option<&'static [u8]> {
 /// Returns whether the document ends before the line at `offset`. A repeat of the first key starts a new document,
 /// because `>>` and `cat` do not write `---`.
 fn is_end(text: &mut Text<'_>, offset: usize, first: Option<&[u8]>) -> Result<bool, Cause> {
-    let _ = text.byte(offset + LOG.len())?;
+    let _ = text.byte(offset + LOG_START.len())?;
     let line = text.rest().get(offset..).unwrap_or_default();
-    Ok(line.is_empty() || is_mark(line) || line.starts_with(LOG) || first.is_some_and(|key| line.starts_with(key)))
+    Ok(line.is_empty()
+        || is_document_marker(line)
+        || line.starts_with(LOG_START)
+        || first.is_some_and(|key| line.starts_with(key)))
 }
 
 /// Returns whether the line is a document marker (`---` or `...`).
-pub(super) fn is_mark(line: &[u8]) -> bool {
+pub(super) fn is_document_marker(line: &[u8]) -> bool {
     (line.starts_with(b"---") || line.starts_with(b"...")) && line.get(3).is_none_or(u8::is_ascii_whitespace)
 }
 

@@ -2,14 +2,14 @@
 
 use memchr::memmem;
 
-use super::collector::{Collector, List};
+use super::collector::{Collector, ListReader};
 use crate::error::{Cause, LineError};
 use crate::kinds::TypeMeta;
 use crate::syntax::Syntax;
 use crate::text::Text;
 
 /// Maximum number of bytes to search for the end of an object by its indentation.
-const FAR: usize = 4 << 20;
+const MAX_INDENT_SEARCH: usize = 4 << 20;
 
 const NULL: &[u8] = b"null";
 
@@ -17,7 +17,7 @@ const NULL: &[u8] = b"null";
 pub(super) fn document(text: &mut Text<'_>, gathering: &mut Collector) -> Result<(), LineError> {
     match text.byte(0)? {
         Some(b'[') => {
-            let mut list = List::new(gathering, Syntax::Flow, text.line(), &TypeMeta::default());
+            let mut list = ListReader::new(gathering, Syntax::Flow, text.line(), &TypeMeta::default());
             items(text, &mut list)?;
             list.end(&TypeMeta::default())
         }
@@ -36,7 +36,7 @@ fn object(text: &mut Text<'_>, gathering: &mut Collector) -> Result<(), LineErro
         if is_null || (is_list && text.byte(value)? == Some(b'[')) {
             let line = text.line();
             text.advance(value);
-            let mut list = List::new(gathering, Syntax::Flow, line, &type_);
+            let mut list = ListReader::new(gathering, Syntax::Flow, line, &type_);
             if is_null {
                 text.advance(NULL.len());
             } else {
@@ -44,28 +44,28 @@ fn object(text: &mut Text<'_>, gathering: &mut Collector) -> Result<(), LineErro
             }
             at = 0;
             while let Some((key, value)) = entry(text, at)? {
-                at = end(text, value)?;
-                note(&mut type_, &key, &text.rest()[value..at]);
+                at = value_end(text, value)?;
+                record_type_field(&mut type_, &key, &text.rest()[value..at]);
             }
             let length = closing(text, at)?;
             text.advance(length);
             return list.end(&type_);
         }
-        at = end(text, value)?;
-        note(&mut type_, &key, &text.rest()[value..at]);
+        at = value_end(text, value)?;
+        record_type_field(&mut type_, &key, &text.rest()[value..at]);
     }
     let length = closing(text, at)?;
-    gathering.one(&text.rest()[..length], Syntax::Flow, text.line())?;
+    gathering.read_single(&text.rest()[..length], Syntax::Flow, text.line())?;
     text.advance(length);
     Ok(())
 }
 
 /// Reads the items of a list, including the brackets.
-fn items(text: &mut Text<'_>, list: &mut List<'_>) -> Result<(), LineError> {
+fn items(text: &mut Text<'_>, list: &mut ListReader<'_>) -> Result<(), LineError> {
     text.advance(1);
     let mut is_indented = true;
     loop {
-        let begin = blank(text, 0, b",")?;
+        let begin = skip_whitespace(text, 0, b",")?;
         let indent = text.rest()[..begin].iter().rev().take_while(|byte| **byte == b' ').count();
         text.advance(begin);
         match text.byte(0)? {
@@ -76,16 +76,16 @@ fn items(text: &mut Text<'_>, list: &mut List<'_>) -> Result<(), LineError> {
             Some(_) => {
                 let quick = if is_indented { indented_end(text, indent)? } else { None };
                 is_indented = quick.is_some();
-                let end = quick.map_or_else(|| end(text, 0), Ok)?;
+                let end = quick.map_or_else(|| value_end(text, 0), Ok)?;
                 list.item(&text.rest()[..end], text.line())?;
                 text.advance(end);
             }
-            None => return Err(breaks_off(text, 0)),
+            None => return Err(truncated_error(text, 0)),
         }
     }
 }
 
-fn note(type_: &mut TypeMeta, key: &str, value: &[u8]) {
+fn record_type_field(type_: &mut TypeMeta, key: &str, value: &[u8]) {
     let value = || String::from_utf8_lossy(value).trim_matches('"').to_owned();
     match key {
         "apiVersion" => type_.api_version = value(),
@@ -96,18 +96,18 @@ fn note(type_: &mut TypeMeta, key: &str, value: &[u8]) {
 
 /// Returns the key and value offset of the next entry after `offset`, or `None` at the end of the object.
 fn entry(text: &mut Text<'_>, offset: usize) -> Result<Option<(String, usize)>, LineError> {
-    let begin = blank(text, offset, b",")?;
+    let begin = skip_whitespace(text, offset, b",")?;
     match text.byte(begin)? {
-        None => return Err(breaks_off(text, begin)),
+        None => return Err(truncated_error(text, begin)),
         Some(b'}') => return Ok(None),
         Some(_) => {}
     }
-    let end = end(text, begin)?;
+    let end = value_end(text, begin)?;
     let key = String::from_utf8_lossy(&text.rest()[begin..end]).trim_matches('"').to_owned();
-    let colon = blank(text, end, b"")?;
+    let colon = skip_whitespace(text, end, b"")?;
     match text.byte(colon)? {
-        None => Err(breaks_off(text, colon)),
-        Some(b':') => Ok(Some((key, blank(text, colon + 1, b"")?))),
+        None => Err(truncated_error(text, colon)),
+        Some(b':') => Ok(Some((key, skip_whitespace(text, colon + 1, b"")?))),
         Some(_) => {
             let message = "invalid JSON or YAML: expected `:` after a key";
             Err(LineError::at(text.line_at(colon), Cause::Malformed(message.to_owned())))
@@ -117,15 +117,15 @@ fn entry(text: &mut Text<'_>, offset: usize) -> Result<Option<(String, usize)>, 
 
 /// Returns the offset after an object's closing brace.
 fn closing(text: &mut Text<'_>, offset: usize) -> Result<usize, LineError> {
-    Ok(blank(text, offset, b",")? + 1)
+    Ok(skip_whitespace(text, offset, b",")? + 1)
 }
 
-fn breaks_off(text: &Text<'_>, offset: usize) -> LineError {
-    LineError::at(text.line_at(offset), Cause::BreaksOff("an object"))
+fn truncated_error(text: &Text<'_>, offset: usize) -> LineError {
+    LineError::at(text.line_at(offset), Cause::Truncated("an object"))
 }
 
 /// Returns the first offset from `offset` whose byte is neither whitespace nor in `more`.
-fn blank(text: &mut Text<'_>, mut offset: usize, more: &[u8]) -> Result<usize, Cause> {
+fn skip_whitespace(text: &mut Text<'_>, mut offset: usize, more: &[u8]) -> Result<usize, Cause> {
     while text.byte(offset)?.is_some_and(|byte| byte.is_ascii_whitespace() || more.contains(&byte)) {
         offset += 1;
     }
@@ -144,12 +144,12 @@ fn indented_end(text: &mut Text<'_>, indent: usize) -> Result<Option<usize>, Cau
     let brace = [b"\n".as_slice(), &vec![b' '; indent], b"}"].concat();
     let brace = memmem::Finder::new(&brace);
     let mut seen = 0;
-    while seen < FAR {
+    while seen < MAX_INDENT_SEARCH {
         if let Some(found) = brace.find(&text.rest()[seen..]) {
             return Ok(Some(seen + found + indent + 2));
         }
         seen = text.rest().len().saturating_sub(indent + 2);
-        if !text.more()? {
+        if !text.read_more()? {
             break;
         }
     }
@@ -157,14 +157,14 @@ fn indented_end(text: &mut Text<'_>, indent: usize) -> Result<Option<usize>, Cau
 }
 
 /// Returns the end offset of the value that starts at `offset`.
-fn end(text: &mut Text<'_>, offset: usize) -> Result<usize, LineError> {
+fn value_end(text: &mut Text<'_>, offset: usize) -> Result<usize, LineError> {
     let mut scan = Scan { at: offset, depth: 0, state: State::Begin };
     loop {
         if scan.run(text.rest()) {
             return Ok(scan.at);
         }
-        if !text.more().map_err(|cause| LineError::at(text.line_at(offset), cause))? {
-            return if scan.state == State::Word { Ok(scan.at) } else { Err(breaks_off(text, scan.at)) };
+        if !text.read_more().map_err(|cause| LineError::at(text.line_at(offset), cause))? {
+            return if scan.state == State::Word { Ok(scan.at) } else { Err(truncated_error(text, scan.at)) };
         }
     }
 }

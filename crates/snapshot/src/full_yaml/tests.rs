@@ -19,7 +19,7 @@ struct Container {
 
 #[test]
 fn erased_parser_returns_the_same_values_and_errors_as_the_generic_one() {
-    let deep = format!("containers: []\nother: {}{}\n", "[".repeat(DEPTH + 1), "]".repeat(DEPTH + 1));
+    let deep = format!("containers: []\nother: {}{}\n", "[".repeat(MAX_DEPTH + 1), "]".repeat(MAX_DEPTH + 1));
     for text in [
         "labels: {version: 1.0, enabled: true, zip: 012}\ncontainers: [{name: 7, port: 80}]\n",
         "containers:\n- name: a\n- name: b\n  port: http\n",

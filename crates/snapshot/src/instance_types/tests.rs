@@ -1,7 +1,7 @@
 use belay_simulate::objects::Expression;
 
 use super::*;
-use belay_testing::Folder;
+use belay_testing::TempDir;
 
 const FILE: &str = r#"[{
         "name": "m5.large",
@@ -15,8 +15,8 @@ const FILE: &str = r#"[{
     }, {"name": "m5.xlarge", "resources": {"pods": "58"}, "offerings": [{"Price": 0.192}]}]"#;
 
 #[test]
-fn types_have_what_the_kwok_provider_reads() {
-    let folder = Folder::new();
+fn kwok_provider_fields_are_parsed() {
+    let folder = TempDir::new();
     let types = load(&folder.write("types.json", FILE)).unwrap();
     let [large, xlarge] = types.as_slice() else { panic!("{types:?}") };
     assert_eq!((&*large.name, &*large.architecture), ("m5.large", "amd64"));
@@ -35,7 +35,7 @@ fn types_have_what_the_kwok_provider_reads() {
 }
 
 #[test]
-fn a_file_of_no_use_is_refused() {
+fn invalid_file_is_rejected() {
     let table = [
         ("", "input is empty"),
         ("[]", "no instance types found"),
@@ -56,7 +56,7 @@ fn a_file_of_no_use_is_refused() {
         (r#"[{"name": "a", "resourceSlices": [{"spec": {"driver": "b"}}]}]"#, "line 1: missing field `driver`"),
     ];
     for (text, words) in table {
-        let error = load(&Folder::new().write("types.json", text)).unwrap_err().to_string();
+        let error = load(&TempDir::new().write("types.json", text)).unwrap_err().to_string();
         assert!(error.contains(words), "{error}");
     }
 }

@@ -1,7 +1,7 @@
 use serde_json::json;
 
 use super::*;
-use belay_testing::Folder;
+use belay_testing::TempDir;
 
 const METRICS: &str = r#"# TYPE go_goroutines gauge
 go_goroutines 412
@@ -21,23 +21,26 @@ karpenter_voluntary_disruption_queue_failures_total{consolidation_type="single",
 "#;
 
 #[test]
-fn prices_sizes_and_failures_of_consolidation_are_read_however_the_file_was_saved() {
+fn metrics_are_parsed_with_any_line_ending_or_bom() {
     let expected = json!({
         "failures": {"timeouts": 7, "failedValidations": 3, "failedLaunches": 1},
         "instanceTypes": {"m5.large": {"cpuCores": 2, "memoryBytes": 8_u64 << 30, "offerings": {"a": {
             "reserved": {"price": null, "available": false}, "spot": {"price": 0.035, "available": true}}}}},
     });
     for text in [METRICS.to_owned(), format!("\u{feff}{}\r\n", METRICS.replace('\n', "\r\n"))] {
-        assert_eq!(json!(load(&Folder::new().write("metrics.txt", &text)).unwrap()), expected);
+        assert_eq!(json!(load(&TempDir::new().write("metrics.txt", &text)).unwrap()), expected);
     }
 }
 
 #[test]
-fn other_text_and_a_sample_that_breaks_off_are_refused() {
-    let table =
-        [("", NONE), ("go_goroutines 4\n", NONE), (&METRICS[..METRICS.len() - 1], "line 15: invalid sample of")];
+fn unrelated_text_and_truncated_sample_are_rejected() {
+    let table = [
+        ("", NO_METRICS),
+        ("go_goroutines 4\n", NO_METRICS),
+        (&METRICS[..METRICS.len() - 1], "line 15: invalid sample of"),
+    ];
     for (text, words) in table {
-        let error = load(&Folder::new().write("metrics.txt", text)).unwrap_err().to_string();
+        let error = load(&TempDir::new().write("metrics.txt", text)).unwrap_err().to_string();
         assert!(error.contains(words), "{error}");
     }
 }

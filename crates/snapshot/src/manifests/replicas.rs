@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
-use belay_simulate::objects::{Claimed, Meta, PersistentVolumeClaim, Pod, Volume};
+use belay_simulate::objects::{Meta, PersistentVolumeClaim, Pod, PvcVolumeSource, Volume};
 
 use crate::workload::{Template, Workload, WorkloadKind};
 
@@ -54,7 +54,7 @@ impl<'a> ReplicaBuilder<'a> {
             pod.spec.volumes.retain(|volume| volume.name != of.metadata.name);
             pod.spec.volumes.push(Volume {
                 name: of.metadata.name.clone(),
-                persistent_volume_claim: Some(Claimed { claim_name }),
+                persistent_volume_claim: Some(PvcVolumeSource { claim_name }),
                 ..Volume::default()
             });
         }

@@ -2,7 +2,7 @@ use belay_simulate::objects::{PersistentVolumeClaim, ResourceClaim};
 use serde_json::{Value, json};
 
 use super::*;
-use belay_testing::Folder;
+use belay_testing::TempDir;
 
 const TEMPLATE: &str = "template: {metadata: {labels: {app: web}}, spec: {containers: [{name: main}]}}";
 
@@ -12,7 +12,7 @@ fn object(type_: &str, spec: &str) -> String {
 }
 
 fn applied(text: &str) -> Result<Applied, String> {
-    let manifests = Manifests::of_text("web.yaml", text.as_bytes()).map_err(|error| error.to_string())?;
+    let manifests = Manifests::from_reader("web.yaml", text.as_bytes()).map_err(|error| error.to_string())?;
     manifests.apply("shop").map_err(|error| error.to_string())
 }
 
@@ -21,7 +21,7 @@ fn names(applied: &Applied) -> Vec<String> {
 }
 
 #[test]
-fn each_kind_makes_as_many_pods_as_would_run_at_once_with_the_labels_of_its_controller() {
+fn each_kind_creates_its_concurrent_pods_with_controller_labels() {
     let job = "batch.kubernetes.io/controller-uid batch.kubernetes.io/job-name controller-uid job-name";
     let of_set = "apps.kubernetes.io/pod-index controller-revision-hash statefulset.kubernetes.io/pod-name";
     let table = [
@@ -46,7 +46,7 @@ fn each_kind_makes_as_many_pods_as_would_run_at_once_with_the_labels_of_its_cont
 }
 
 #[test]
-fn no_two_pods_are_called_the_same_and_of_an_object_that_is_there_twice_the_last_counts() {
+fn pod_names_are_unique_and_last_duplicate_wins() {
     let pod = |meta: &str| {
         format!("---\napiVersion: v1\nkind: Pod\nmetadata: {{{meta}}}\nspec: {{containers: [{{name: main}}]}}\n")
     };
@@ -63,7 +63,7 @@ fn no_two_pods_are_called_the_same_and_of_an_object_that_is_there_twice_the_last
 }
 
 #[test]
-fn the_pods_of_two_deployments_with_one_template_have_hashes_of_their_own() {
+fn deployments_with_same_template_get_different_hashes() {
     let one = object("apps/v1 Deployment", &format!("replicas: 2, {TEMPLATE}"));
     let pods = applied(&format!("{one}{}", one.replace("name: web", "name: other"))).unwrap().pods;
     let hashes: Vec<_> = pods.iter().map(|pod| pod.metadata.label("pod-template-hash").unwrap()).collect();
@@ -71,7 +71,7 @@ fn the_pods_of_two_deployments_with_one_template_have_hashes_of_their_own() {
 }
 
 #[test]
-fn a_rollout_has_the_template_of_the_deployment_that_it_refers_to() {
+fn rollout_uses_template_from_workload_ref() {
     let rollout = object("argoproj.io/v1alpha1 Rollout", "replicas: 2, workloadRef: {kind: Deployment, name: web}");
     let applied = applied(&(rollout + &object("apps/v1 Deployment", &format!("replicas: 0, {TEMPLATE}")))).unwrap();
     assert_eq!(names(&applied), ["shop/web-1", "shop/web-2"]);
@@ -93,20 +93,20 @@ spec:
 ";
 
 #[test]
-fn the_claims_of_a_stateful_set_are_called_by_its_ordinals_and_ephemeral_ones_by_their_pods() {
+fn claims_are_named_by_ordinal_or_by_pod_if_ephemeral() {
     let applied = applied(SET).unwrap();
     let second = &applied.pods[1];
     assert_eq!(second.metadata.label("statefulset.kubernetes.io/pod-name"), Some("db-6"));
     let volumes = json!([{"name": "scratch", "ephemeral": {}}, {"name": "data", "persistentVolumeClaim": {"claimName": "data-db-6"}}]);
     assert_eq!(json!(second.spec.volumes), volumes);
-    let claims = applied.objects.into_each().map(|claim| json!(claim));
+    let claims = applied.objects.into_objects().map(|claim| json!(claim));
     let claims: Vec<Value> = claims.map(|one| json!([one["metadata"], one["spec"]["storageClassName"]])).collect();
     let expected = [("data-db-5", "fast"), ("data-db-6", "fast"), ("db-1-scratch", "local"), ("db-2-scratch", "local")];
     assert_eq!(claims, expected.map(|(name, class)| json!([{"name": name, "namespace": "shop"}, class])));
 }
 
 #[test]
-fn what_is_bound_or_allocated_in_the_cluster_stays_so() {
+fn bound_or_allocated_claims_are_not_replaced() {
     let volume = |name: &str, spec: Value| -> Object {
         let claim = json!({"metadata": {"name": name, "namespace": "shop"}, "spec": spec});
         serde_json::from_value::<PersistentVolumeClaim>(claim).unwrap().into()
@@ -125,13 +125,13 @@ fn what_is_bound_or_allocated_in_the_cluster_stays_so() {
     ];
     for (existing, is_replaced) in table {
         let mut objects = applied(&text).unwrap().objects;
-        objects.meet(&existing);
-        assert_eq!(objects.into_each().any(|new| key(&new) == key(&existing)), is_replaced, "{existing:?}");
+        objects.merge_existing(&existing);
+        assert_eq!(objects.into_objects().any(|new| key(&new) == key(&existing)), is_replaced, "{existing:?}");
     }
 }
 
 #[test]
-fn what_helm_prints_is_read_and_what_a_cluster_wrote_into_it_does_not_count() {
+fn helm_output_is_read_and_server_set_fields_are_ignored() {
     let text = "---
 # Source: shop/templates/nothing.yaml
 ---
@@ -182,11 +182,11 @@ status: {phase: Failed}";
         {"metadata": {"name": "shared", "namespace": "shop"}, "spec": {"devices": {}}},
         {"metadata": {"name": "gpu"}, "spec": {}},
     ]);
-    assert_eq!(json!(applied.objects.into_each().collect::<Vec<_>>()), others);
+    assert_eq!(json!(applied.objects.into_objects().collect::<Vec<_>>()), others);
 }
 
 #[test]
-fn what_makes_no_pod_is_said() {
+fn manifest_without_pods_gives_warning() {
     let table = [
         (
             "apps/v1 Deployment",
@@ -199,7 +199,7 @@ fn what_makes_no_pod_is_said() {
         ("v1 Service", String::new(), "web.yaml contains no pods or workloads"),
     ];
     for (type_, spec, words) in table {
-        let folder = Folder::new();
+        let folder = TempDir::new();
         let file = folder.write("web.yaml", &object(type_, &spec));
         let applied = Manifests::read(&[Source::from(file)]).unwrap().apply("shop").unwrap();
         assert!(applied.pods.is_empty() && applied.remarks.len() == 1, "{applied:?}");
@@ -208,14 +208,14 @@ fn what_makes_no_pod_is_said() {
 }
 
 #[test]
-fn a_claim_template_with_one_spec_too_few_is_said_to_ask_for_nothing() {
+fn claim_template_without_nested_spec_gives_warning() {
     let template = object("resource.k8s.io/v1 ResourceClaimTemplate", "devices: {requests: [{name: gpu}]}");
     let remarks = applied(&template).unwrap().remarks;
     assert_eq!(remarks, ["ResourceClaimTemplate shop/web requests no devices: spec.spec.devices.requests is empty"]);
 }
 
 #[test]
-fn a_manifest_that_is_wrong_or_makes_too_much_is_refused() {
+fn invalid_or_oversized_manifest_is_rejected() {
     let deployment = |spec: &str| object("apps/v1 Deployment", spec);
     let large = TEMPLATE.replace("web", &"w".repeat(1 << 20));
     let table = [

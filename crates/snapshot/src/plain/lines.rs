@@ -54,7 +54,7 @@ impl<'de> Lines<'de> {
     /// Returns the last skipped line that has content.
     pub(super) fn skip(&mut self, floor: usize, is_list: bool) -> &'de str {
         let mut last = "";
-        while let Some(says) = belongs(self.rest.as_bytes(), floor, is_list) {
+        while let Some(says) = block_line_has_content(self.rest.as_bytes(), floor, is_list) {
             let (line, _) = self.raw();
             if says {
                 last = line;
@@ -86,7 +86,7 @@ impl<'de> Lines<'de> {
 }
 
 /// Returns whether the first line has content, or `None` if it is outside the block that is indented by `floor`.
-pub(crate) fn belongs(text: &[u8], floor: usize, is_list: bool) -> Option<bool> {
+pub(crate) fn block_line_has_content(text: &[u8], floor: usize, is_list: bool) -> Option<bool> {
     for (column, byte) in text.iter().enumerate() {
         match byte {
             _ if column == floor => return Some(true),

@@ -18,9 +18,9 @@ pub(super) enum Scalar<'de> {
     /// A quoted or literal string.
     Text(Cow<'de, str>),
     /// `{}`.
-    NoEntry,
+    EmptyMap,
     /// `[]`.
-    NoItem,
+    EmptyList,
 }
 
 /// Returns whether the line is a list item.
@@ -117,10 +117,10 @@ fn quoted(text: &str, quote: u8) -> Option<(Cow<'_, str>, &str)> {
 
 impl<'de> Scalar<'de> {
     /// Parses the text after a key or dash.
-    pub(super) fn of(text: &'de str) -> Result<Self, NeedsFullParser> {
+    pub(super) fn parse(text: &'de str) -> Result<Self, NeedsFullParser> {
         match text.as_bytes() {
-            b"{}" => Ok(Self::NoEntry),
-            b"[]" => Ok(Self::NoItem),
+            b"{}" => Ok(Self::EmptyMap),
+            b"[]" => Ok(Self::EmptyList),
             [quote @ (b'"' | b'\''), ..] => match quoted(text, *quote) {
                 Some((text, "")) => Ok(Self::Text(text)),
                 _ => Err(NeedsFullParser),
@@ -160,7 +160,7 @@ impl<'de> Scalar<'de> {
         match self {
             Self::Plain(text) | Self::Text(Cow::Borrowed(text)) => visitor.visit_borrowed_str(text),
             Self::Text(Cow::Owned(text)) => visitor.visit_string(text),
-            Self::Null | Self::NoEntry | Self::NoItem => Err(NeedsFullParser),
+            Self::Null | Self::EmptyMap | Self::EmptyList => Err(NeedsFullParser),
         }
     }
 
@@ -168,10 +168,12 @@ impl<'de> Scalar<'de> {
     pub(super) fn visit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, NeedsFullParser> {
         match &self {
             Self::Null => visitor.visit_unit(),
-            Self::NoEntry => {
+            Self::EmptyMap => {
                 visitor.visit_map(MapDeserializer::<_, NeedsFullParser>::new(std::iter::empty::<(&str, &str)>()))
             }
-            Self::NoItem => visitor.visit_seq(SeqDeserializer::<_, NeedsFullParser>::new(std::iter::empty::<&str>())),
+            Self::EmptyList => {
+                visitor.visit_seq(SeqDeserializer::<_, NeedsFullParser>::new(std::iter::empty::<&str>()))
+            }
             Self::Text(_) => self.visit_text(visitor),
             Self::Plain(text) if is_surely_text(text) => self.visit_text(visitor),
             Self::Plain(_) => visitor.visit_i64(self.integer()?),

@@ -23,19 +23,19 @@ struct Thing {
     inner: Option<Box<Thing>>,
 }
 
-fn quickly(text: &str) -> Option<Thing> {
+fn parse_fast(text: &str) -> Option<Thing> {
     read(text, std::marker::PhantomData::<Thing>).ok()
 }
 
 /// Parses with the full parser and strict indentation. Many parsers, including ours by default, accept under-indented
 /// continuation lines in quoted strings, but no tool generates them.
-fn wholly(text: &str) -> Option<Thing> {
+fn parse_full(text: &str) -> Option<Thing> {
     let strict = serde_saphyr::options! { strict_indentation: true, duplicate_keys: DuplicateKeyPolicy::PassThrough };
     serde_saphyr::from_str_with_options(text, strict).ok()
 }
 
 #[test]
-fn what_programs_write_is_read_quickly() {
+fn generated_yaml_uses_fast_parser() {
     let table = [
         "text: a b\nnumber: 7\nflag: true\namount: 250m\n",
         "text: \"a: \\\"b\\\"\\n\"\nlabels:\n  a.b/c: 'it''s'\n  \"on\": \"1\"\n",
@@ -46,14 +46,14 @@ fn what_programs_write_is_read_quickly() {
         "# a comment\n\nthings:\n  # another\n  - {}\n  -\n    text: b\n",
     ];
     for text in table {
-        let thing = quickly(text);
+        let thing = parse_fast(text);
         assert!(thing.is_some(), "{text}");
-        assert_eq!(thing, wholly(text), "{text}");
+        assert_eq!(thing, parse_full(text), "{text}");
     }
 }
 
 #[test]
-fn what_needs_a_whole_parser_is_left_to_it() {
+fn unsupported_syntax_needs_full_parser() {
     let table = [
         "text: a\n  b\n",
         "text: 'a\n  b'\n",
@@ -79,7 +79,7 @@ fn what_needs_a_whole_parser_is_left_to_it() {
         "ignored: [a,\n  b]\n",
     ];
     for text in table {
-        assert_eq!(quickly(text).filter(|thing| thing.text.is_some()), None, "{text}");
+        assert_eq!(parse_fast(text).filter(|thing| thing.text.is_some()), None, "{text}");
     }
 }
 
@@ -137,9 +137,9 @@ proptest! {
             letters.splice(at..end, symbol.chars().filter(|_| edit < 2));
             text = letters.into_iter().collect();
         }
-        if let Some(quick) = quickly(&text) {
+        if let Some(quick) = parse_fast(&text) {
             // The fast parser does not validate ignored values.
-            let whole = wholly(&text);
+            let whole = parse_full(&text);
             prop_assert!(whole.is_none() || whole.as_ref() == Some(&quick), "{text}\n{quick:?}\n{whole:?}");
         }
     }

@@ -18,7 +18,7 @@ const LAB: &str = include_str!("devices.yaml");
 fn answers(snapshot: &str) -> Value {
     let builder = || {
         let mut builder = Builder::default();
-        cluster(snapshot).1.give(&mut |object| builder.take(object)).unwrap();
+        cluster(snapshot).1.for_each_object(&mut |object| builder.add_object(object)).unwrap();
         builder
     };
     let (now, options) = (Timestamp::from_second(1_800_000_000).unwrap(), Options::default);
@@ -30,7 +30,7 @@ fn answers(snapshot: &str) -> Value {
 }
 
 /// Clears the messages in a result, and replaces each name with the index of its first occurrence.
-fn nameless(value: &mut Value, field: &str, numbers: &mut BTreeMap<String, usize>) {
+fn normalize_names(value: &mut Value, field: &str, numbers: &mut BTreeMap<String, usize>) {
     const SENTENCES: [&str; 5] = ["message", "diagnosis", "differences", "labels", "because"];
     const WORDS: [&str; 8] = ["reason", "cpu", "memory", "driver", "source", "decision", "result", "zones"];
     match value {
@@ -39,15 +39,15 @@ fn nameless(value: &mut Value, field: &str, numbers: &mut BTreeMap<String, usize
             let next = numbers.len();
             *value = (*numbers.entry(text.clone()).or_insert(next)).into();
         }
-        Value::Array(items) => items.iter_mut().for_each(|item| nameless(item, field, numbers)),
+        Value::Array(items) => items.iter_mut().for_each(|item| normalize_names(item, field, numbers)),
         Value::Object(map) if field == "labels" => *value = map.len().into(),
-        Value::Object(map) => map.iter_mut().for_each(|(key, item)| nameless(item, key, numbers)),
+        Value::Object(map) => map.iter_mut().for_each(|(key, item)| normalize_names(item, key, numbers)),
         _ => {}
     }
 }
 
 #[test]
-fn devices_of_all_versions_are_written_as_those_of_v1() {
+fn devices_of_all_api_versions_are_written_as_v1() {
     let (_folder, lab) = cluster(LAB);
     let text = written(&lab);
     assert!(!text.contains("v1beta") && !text.contains("basic"), "{text}");
@@ -59,7 +59,7 @@ fn devices_of_all_versions_are_written_as_those_of_v1() {
 }
 
 #[test]
-fn under_other_names_the_same_pods_get_the_same_devices_on_the_same_nodes() {
+fn anonymization_preserves_placement_and_device_allocation() {
     let (_folder, lab) = cluster(LAB);
     let before = written(&lab);
     let after = written(&lab.anonymised().unwrap());
@@ -69,21 +69,21 @@ fn under_other_names_the_same_pods_get_the_same_devices_on_the_same_nodes() {
     let (mut before, mut after) = (answers(&before), answers(&after));
     assert_eq!(before["fit"]["freshNodes"][0]["count"], 2, "{before:#}");
     assert_eq!(before["template"]["templates"][0]["free"]["cpu"], "6600m", "{before:#}");
-    nameless(&mut before, "", &mut BTreeMap::new());
-    nameless(&mut after, "", &mut BTreeMap::new());
+    normalize_names(&mut before, "", &mut BTreeMap::new());
+    normalize_names(&mut after, "", &mut BTreeMap::new());
     assert_eq!(format!("{before:#}"), format!("{after:#}"));
 }
 
 #[test]
-fn a_snapshot_from_before_devices_were_read_has_them_unread() {
+fn snapshot_without_device_kinds_reports_them_unread() {
     let header =
         json!({"apiVersion": "belay.dev/v1alpha1", "kind": "ClusterSnapshot", "format": 1, "read": ["Node", "Pod"]});
     let (_folder, old) = cluster(&json!({"apiVersion": "v1", "kind": "List", "items": [header]}).to_string());
-    assert!(old.about.has_read(Kind::Pod) && !old.about.has_read(Kind::ResourceSlice));
+    assert!(old.info.has_read(Kind::Pod) && !old.info.has_read(Kind::ResourceSlice));
 }
 
 #[test]
-fn claims_from_before_structured_parameters_are_passed_over() {
+fn v1alpha2_resource_claims_are_ignored() {
     let claim = "apiVersion: resource.k8s.io/v1alpha2\nkind: ResourceClaim\nmetadata: {name: a}\n";
     assert_eq!(objects(cluster(claim).1), []);
 }

@@ -70,7 +70,7 @@ fn kyaml(value: &Value) -> String {
 }
 
 #[test]
-fn the_same_cluster_is_read_from_every_form() {
+fn every_format_gives_the_same_cluster() {
     let items = cluster();
     let whole = list(&items);
     let plain = yaml(&whole);
@@ -118,12 +118,12 @@ fn the_same_cluster_is_read_from_every_form() {
     for (form, bytes) in forms {
         let (objects, about) = read_bytes("any name", &bytes).unwrap_or_else(|error| panic!("{form}: {error}"));
         assert_eq!(objects, expected, "{form}");
-        assert_eq!(about.contradiction, None, "{form}");
+        assert_eq!(about.conflict, None, "{form}");
     }
 }
 
 #[test]
-fn lists_of_one_kind_say_it_for_their_items() {
+fn typed_list_sets_kind_of_its_items() {
     let nodes = json!([{"metadata": {"name": "node-a"}}, {"metadata": {"name": "node-b"}}]);
     let first = json!({"kind": "NodeList", "apiVersion": "v1", "metadata": {}, "items": nodes}).to_string();
     let last = format!(r#"{{"apiVersion": "v1", "items": {nodes}, "kind": "NodeList"}}"#);
@@ -137,7 +137,7 @@ fn lists_of_one_kind_say_it_for_their_items() {
 }
 
 #[test]
-fn a_list_without_objects_says_that_there_are_none() {
+fn empty_list_records_its_kind() {
     for text in [
         r#"{"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": []}"#,
         r#"{"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": null}"#,
@@ -151,7 +151,7 @@ fn a_list_without_objects_says_that_there_are_none() {
 }
 
 #[test]
-fn what_was_appended_to_a_file_without_a_mark_is_read_too() {
+fn concatenated_documents_without_separator_are_read() {
     let node = |name: &str| format!("apiVersion: v1\nkind: Node\nmetadata:\n  name: {name}\n");
     let list =
         |name: &str| format!("apiVersion: v1\nitems:\n- {}\nkind: List\n", node(name).trim().replace('\n', "\n  "));
@@ -163,13 +163,13 @@ fn what_was_appended_to_a_file_without_a_mark_is_read_too() {
 }
 
 #[test]
-fn an_object_that_ends_in_the_middle_of_a_line_is_doubted() {
+fn missing_final_newline_gives_warning() {
     let (_, about) = read_bytes("x", b"apiVersion: v1\nkind: Node\nmetadata:\n  name: ip-10").unwrap();
     assert!(about.warnings().any(|doubt| doubt.contains("may be truncated")), "{about:?}");
 }
 
 #[test]
-fn a_list_whose_items_are_null_may_stand_before_others() {
+fn list_with_null_items_can_precede_other_lists() {
     let text = r#"{"kind": "PodList", "apiVersion": "v1", "items": null}
 {"kind": "NodeList", "apiVersion": "v1", "items": [{"metadata": {"name": "a"}}]}"#;
     let (objects, about) = read_bytes("x", text.as_bytes()).unwrap();

@@ -10,7 +10,7 @@ fn node(name: &str, more: &str) -> String {
 }
 
 #[test]
-fn of_an_object_that_is_there_twice_the_newest_state_counts() {
+fn newest_version_of_duplicate_object_wins() {
     let old = r#", "labels": {"state": "old"}, "uid": "1", "creationTimestamp": "2026-12-01T00:00:00Z", "resourceVersion": "99""#;
     let new = old.replace("\"old\"", "\"new\"");
     let table = [
@@ -25,17 +25,17 @@ fn of_an_object_that_is_there_twice_the_newest_state_counts() {
             let expected = if is_told && place == 1 { "old" } else { "new" };
             assert_eq!(objects.len(), 1, "{why}");
             assert_eq!(objects[0].metadata().label("state"), Some(expected), "{why}");
-            let told = Contradiction { objects: 1, first: "Node a".into() };
-            assert_eq!(about.contradiction, Some(told).filter(|_| is_told), "{why}");
+            let told = VersionConflict { objects: 1, first: "Node a".into() };
+            assert_eq!(about.conflict, Some(told).filter(|_| is_told), "{why}");
         }
     }
     let (_, about) = read_bytes("nodes.json", node("a", old).repeat(2).as_bytes()).unwrap();
-    assert_eq!(about.contradiction, None, "identical duplicates are not a conflict");
+    assert_eq!(about.conflict, None, "identical duplicates are not a conflict");
 }
 
 #[test]
-fn a_folder_counts_as_one_file_whatever_else_is_in_it() {
-    let folder = Folder::new();
+fn directory_is_read_recursively_and_other_files_are_ignored() {
+    let folder = TempDir::new();
     let file = |name: &str, text: &str| {
         let path = folder.path().join(name);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -53,7 +53,7 @@ fn a_folder_counts_as_one_file_whatever_else_is_in_it() {
     file(".hidden/nodes.json", &node("hidden", ""));
     let (objects, about) = read_paths(&[folder.path()]).unwrap();
     assert_eq!(names(&objects), ["Node a", "Node b", "Pod shop/web-1"]);
-    assert_eq!(about.contradiction, None);
+    assert_eq!(about.conflict, None);
 
     file("shop/broken.json", "{\"kind\": ");
     let error = read_paths(&[folder.path()]).unwrap_err();
@@ -73,7 +73,7 @@ fn a_folder_counts_as_one_file_whatever_else_is_in_it() {
 }
 
 #[test]
-fn of_config_maps_and_events_only_those_of_the_planner_are_kept() {
+fn only_belay_config_maps_and_nominated_events_are_kept() {
     let map = |name: &str, labels: &str, key: &str| {
         format!(
             "---\napiVersion: v1\ndata:\n  {key}: |\n    a: b\n\n    c: d\nkind: ConfigMap\nmetadata:\n  labels: {labels}\n  name: {name}\n  namespace: belay-system\n"
@@ -98,7 +98,7 @@ fn of_config_maps_and_events_only_those_of_the_planner_are_kept() {
 }
 
 #[test]
-fn objects_of_older_versions_say_what_they_said_there() {
+fn older_api_versions_keep_their_semantics() {
     let budget = |version: &str| {
         json!({"apiVersion": version, "kind": "PodDisruptionBudget",
         "metadata": {"name": version.replace('/', "-"), "namespace": "a"}, "spec": {"selector": {}}})
@@ -125,7 +125,7 @@ fn objects_of_older_versions_say_what_they_said_there() {
 }
 
 #[test]
-fn texts_whose_parts_do_not_stand_for_themselves_are_read_as_a_whole() {
+fn aliases_across_items_fall_back_to_full_parser() {
     let node = |name: &str, labels: &str| {
         format!("- apiVersion: v1\n  kind: Node\n  metadata:\n    name: {name}\n    labels: {labels}\n")
     };

@@ -10,12 +10,12 @@ use super::*;
 /// A list of one node, without the list's trailing `kind`.
 const LIST: &str = "apiVersion: v1\nitems:\n- apiVersion: v1\n  kind: Node\n  metadata:\n    name: a\n";
 
-fn refusal(bytes: &[u8]) -> String {
+fn read_error(bytes: &[u8]) -> String {
     read_bytes("f", bytes).map(|(objects, _)| names(&objects)).unwrap_err()
 }
 
 #[test]
-fn what_is_no_list_of_objects_is_refused_with_its_line_and_what_to_do() {
+fn invalid_input_is_rejected_with_line_and_fix() {
     let beside = |text: &str| {
         format!("{text} is not part of an object; delete this line, or export the file again without `2>&1`")
     };
@@ -114,32 +114,32 @@ fn what_is_no_list_of_objects_is_refused_with_its_line_and_what_to_do() {
         ),
     ];
     for (text, words) in &table {
-        assert_eq!(refusal(text.as_bytes()), format!("cannot read f{words}"), "{text}");
+        assert_eq!(read_error(text.as_bytes()), format!("cannot read f{words}"), "{text}");
     }
 }
 
 #[test]
-fn damaged_compressed_text_is_refused() {
+fn corrupt_gzip_is_rejected() {
     let mut packed = GzEncoder::new(Vec::new(), Compression::fast());
     packed.write_all(format!("{LIST}kind: List\n").as_bytes()).unwrap();
     let packed = packed.finish().unwrap();
     for bytes in [&packed[..packed.len() - 12], &packed[..20], &[0x1f, 0x8b, 8, 0][..]] {
-        let error = refusal(bytes);
+        let error = read_error(bytes);
         assert!(error.contains("gzip data is corrupt or truncated"), "{error}");
     }
     let mut bent = packed.clone();
     bent[15] ^= 0x55;
-    let error = refusal(&bent);
+    let error = read_error(&bent);
     assert!(error.contains("gzip data is corrupt or truncated"), "{error}");
 }
 
 #[test]
-fn what_only_wants_to_be_large_is_refused_before_it_is() {
+fn gzip_nesting_and_alias_bombs_are_rejected() {
     let mut packed = GzEncoder::new(Vec::new(), Compression::fast());
     let secret = format!("- apiVersion: v1\n  kind: Secret\n  data: {}\n", "a".repeat(1 << 20));
     packed.write_all(b"apiVersion: v1\nkind: List\nitems:\n").unwrap();
     (0..20).for_each(|_| packed.write_all(secret.as_bytes()).unwrap());
-    let bomb = refusal(&packed.finish().unwrap());
+    let bomb = read_error(&packed.finish().unwrap());
     assert!(bomb.contains("compression ratio exceeds the limit of 200:1"), "{bomb}");
 
     let deep = |open: &str, close: &str| format!("{}{}", open.repeat(100_000), close.repeat(100_000));
@@ -157,18 +157,18 @@ fn what_only_wants_to_be_large_is_refused_before_it_is() {
         ),
     ];
     for (text, words) in table {
-        let error = refusal(text.as_bytes());
+        let error = read_error(text.as_bytes());
         assert_eq!(error, format!("cannot read f, {words}; fix the input, or export it again"));
     }
 }
 
 #[test]
-fn an_empty_file_of_a_folder_is_told_and_standard_input_is_read_once() {
-    let folder = belay_testing::Folder::new();
+fn empty_file_in_directory_warns_and_repeated_stdin_fails() {
+    let folder = belay_testing::TempDir::new();
     let file = folder.write("a.yaml", "");
     folder.write("b.yaml", "apiVersion: v1\nkind: Node\nmetadata: {name: a}\n");
     let read = Cluster::read(&[Source::Path(file.parent().unwrap().to_owned())]).unwrap();
-    let warnings: Vec<String> = read.about.warnings().collect();
+    let warnings: Vec<String> = read.info.warnings().collect();
     assert!(warnings.len() == 1 && warnings[0].contains("a.yaml is empty"), "{warnings:?}");
     let twice = Cluster::read(&[Source::Stdin, Source::Stdin]).unwrap_err().to_string();
     assert!(twice.contains("standard input") && twice.contains("specify `-` only once"), "{twice}");

@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use super::*;
 
-pub(super) fn cluster(text: &str) -> (Folder, Cluster) {
-    let folder = Folder::new();
+pub(super) fn cluster(text: &str) -> (TempDir, Cluster) {
+    let folder = TempDir::new();
     let file = folder.write("cluster.yaml", text);
     let cluster = Cluster::read(&[Source::from(file)]).unwrap();
     (folder, cluster)
@@ -21,7 +21,7 @@ pub(super) fn written(cluster: &Cluster) -> String {
 
 pub(super) fn objects(cluster: Cluster) -> Vec<Object> {
     let mut objects = Vec::new();
-    cluster.give(&mut |object| objects.push(object)).unwrap();
+    cluster.for_each_object(&mut |object| objects.push(object)).unwrap();
     objects
 }
 
@@ -64,13 +64,13 @@ fn shop() -> String {
 }
 
 #[test]
-fn a_snapshot_says_what_was_read() {
+fn snapshot_round_trips() {
     let (folder, cluster) = cluster(&shop());
     let text = written(&cluster);
-    let about = cluster.about.clone();
+    let about = cluster.info.clone();
     let expected = objects(cluster);
     let again = Cluster::read(&[Source::from(folder.write("snapshot.json", &text))]).unwrap();
-    assert_eq!(again.about.configurations, about.configurations);
+    assert_eq!(again.info.configurations, about.configurations);
     assert_eq!(written(&again), text, "rewriting a snapshot gives the same text");
     assert_eq!(objects(again), expected);
 
@@ -83,23 +83,26 @@ fn a_snapshot_says_what_was_read() {
 }
 
 #[test]
-fn a_list_without_objects_tells_that_its_kind_was_read() {
+fn empty_list_marks_only_its_kind_as_read() {
     let (_folder, cluster) = cluster("apiVersion: v1\nitems: []\nkind: PodList\n");
-    assert!(cluster.about.has_read(Kind::Pod) && !cluster.about.has_read(Kind::PodDisruptionBudget));
+    assert!(cluster.info.has_read(Kind::Pod) && !cluster.info.has_read(Kind::PodDisruptionBudget));
 }
 
 /// Collects all strings in a value by path. Keys that anonymization replaces appear in paths as `renamed`.
-fn texts(value: &Value, place: &str, found: &mut BTreeMap<String, String>) {
+fn collect_strings(value: &Value, place: &str, found: &mut BTreeMap<String, String>) {
     match value {
         Value::String(text) => drop(found.insert(place.to_owned(), text.clone())),
         Value::Array(items) => {
-            items.iter().enumerate().for_each(|(number, item)| texts(item, &format!("{place}/{number}"), found));
+            items
+                .iter()
+                .enumerate()
+                .for_each(|(number, item)| collect_strings(item, &format!("{place}/{number}"), found));
         }
         Value::Object(map) => {
             for (key, item) in map {
                 let is_renamed =
                     key.starts_with("acme.example") || key.starts_with(['n']) && key[1..].parse::<u32>().is_ok();
-                texts(item, &format!("{place}/{}", if is_renamed { "renamed" } else { key }), found);
+                collect_strings(item, &format!("{place}/{}", if is_renamed { "renamed" } else { key }), found);
             }
         }
         _ => {}
@@ -107,7 +110,7 @@ fn texts(value: &Value, place: &str, found: &mut BTreeMap<String, String>) {
 }
 
 #[test]
-fn other_names_say_nothing_of_the_old_ones_and_keep_what_they_mean_to_each_other() {
+fn anonymization_hides_names_and_preserves_their_order() {
     let (_folder, cluster) = cluster(&shop());
     let before = written(&cluster);
     let after = written(&cluster.anonymised().unwrap());
@@ -128,7 +131,7 @@ fn other_names_say_nothing_of_the_old_ones_and_keep_what_they_mean_to_each_other
         whole["items"].as_array().unwrap()[2..]
             .iter()
             .enumerate()
-            .for_each(|(number, item)| texts(item, &number.to_string(), &mut found));
+            .for_each(|(number, item)| collect_strings(item, &number.to_string(), &mut found));
         found
     };
     let (before, after) = (values(&before), values(&after));
@@ -147,7 +150,7 @@ fn other_names_say_nothing_of_the_old_ones_and_keep_what_they_mean_to_each_other
 }
 
 #[test]
-fn a_claim_that_is_made_for_a_pod_is_found_by_their_new_names() {
+fn anonymized_ephemeral_claim_matches_its_pod_and_volume() {
     let (_folder, cluster) = cluster(&shop());
     let objects = objects(cluster.anonymised().unwrap());
     let pod = objects.iter().find_map(|object| match object {
@@ -161,7 +164,7 @@ fn a_claim_that_is_made_for_a_pod_is_found_by_their_new_names() {
 }
 
 #[test]
-fn labels_that_name_hosts_and_pools_get_other_values_and_zones_of_drivers_stay() {
+fn anonymization_replaces_hosts_and_pools_but_keeps_zones() {
     let table = [
         ("topology.topolvm.io/node", "ip-10-1-2-3", false),
         ("node.kubernetes.io/instancegroup", "payments", false),

@@ -15,7 +15,7 @@ async fn closed(stream: &mut (impl tokio::io::AsyncRead + Unpin)) -> Duration {
 }
 
 #[tokio::test]
-async fn a_handshake_that_never_finishes_is_cut() {
+async fn stalled_handshake_times_out() {
     let limit = Duration::from_millis(200);
     let server = start(sizes(), Options { handshake_timeout: limit, ..quick() }).await;
     // Send nothing, and then only the start of a record that announces a 512-byte ClientHello.
@@ -30,7 +30,7 @@ async fn a_handshake_that_never_finishes_is_cut() {
 }
 
 #[tokio::test]
-async fn handshakes_that_fail_are_counted_by_what_is_wrong() {
+async fn handshake_failures_are_counted_by_reason() {
     let server = start(sizes(), quick()).await;
     let stranger = Authority::new();
     connect(server.address, &stranger.connector("http/1.1")).await.unwrap_err();
@@ -48,7 +48,7 @@ async fn handshakes_that_fail_are_counted_by_what_is_wrong() {
 }
 
 #[tokio::test]
-async fn a_head_that_never_ends_is_cut_and_an_idle_connection_is_not() {
+async fn head_timeout_closes_slow_but_not_idle_connections() {
     let limit = Duration::from_millis(200);
     let server = start(sizes(), Options { head_timeout: limit, ..quick() }).await;
     let mut idle = server.http1().await;
@@ -91,7 +91,7 @@ async fn a_connection_that_is_idle_for_too_long_is_closed() {
 }
 
 #[tokio::test]
-async fn a_panic_is_answered_and_the_connection_lives_on() {
+async fn handler_panic_calls_fallback_and_keeps_connection() {
     let router = sizes().route("/panic", post(async |body: Bytes| -> String { panic!("a defect with {body:?}") }));
     let server = start_with(router, quick(), |server| server.fallback(fallback_answer)).await;
     for mut client in server.clients().await {
@@ -103,7 +103,7 @@ async fn a_panic_is_answered_and_the_connection_lives_on() {
 }
 
 #[tokio::test]
-async fn a_panic_in_the_fallback_is_answered_too() {
+async fn fallback_panic_returns_500() {
     let router = sizes().route("/panic", post(async || -> String { panic!("a defect") }));
     let server = start_with(router, quick(), |server| server.fallback(|_| panic!("another one"))).await;
     for mut client in server.clients().await {
@@ -113,7 +113,7 @@ async fn a_panic_in_the_fallback_is_answered_too() {
 }
 
 #[tokio::test]
-async fn overload_is_answered_with_the_body_at_hand_and_what_is_in_flight_is_served() {
+async fn overload_calls_fallback_and_in_flight_request_completes() {
     let release = Arc::new(Notify::new());
     let entered = Arc::new(Notify::new());
     let router = sizes().route(
@@ -146,7 +146,7 @@ async fn overload_is_answered_with_the_body_at_hand_and_what_is_in_flight_is_ser
 }
 
 #[tokio::test]
-async fn a_handler_that_hangs_is_answered_for_in_time() {
+async fn handler_timeout_calls_fallback() {
     let router = sizes().route("/hang", post(async || std::future::pending::<String>().await));
     let options = Options { request_timeout: Duration::from_millis(100), ..quick() };
     let server = start_with(router, options, |server| server.fallback(fallback_answer)).await;
@@ -158,7 +158,7 @@ async fn a_handler_that_hangs_is_answered_for_in_time() {
 }
 
 #[tokio::test]
-async fn a_body_that_never_ends_is_answered_408_in_time() {
+async fn stalled_body_returns_408() {
     let options = Options { request_timeout: Duration::from_millis(100), ..quick() };
     let server = start(sizes(), options).await;
     let mut stream = server.tls("http/1.1").await.unwrap();
@@ -170,7 +170,7 @@ async fn a_body_that_never_ends_is_answered_408_in_time() {
 }
 
 #[tokio::test]
-async fn without_a_fallback_trouble_is_answered_plainly() {
+async fn failures_without_fallback_return_5xx() {
     let router = Router::new()
         .route("/panic", post(async || -> String { panic!("a defect") }))
         .route("/hang", post(async || std::future::pending::<String>().await));

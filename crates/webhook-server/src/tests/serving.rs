@@ -41,7 +41,7 @@ async fn requests_share_one_http2_connection_at_the_same_time() {
 }
 
 #[tokio::test]
-async fn a_body_that_is_too_large_is_answered_413_and_the_connection_lives_on() {
+async fn oversized_body_returns_413_and_keeps_connection() {
     let server = start(sizes(), quick()).await;
     for mut client in server.clients().await {
         let got = client.post("/size", vec![b'x'; (3 << 20) + 1]).await.unwrap();
@@ -56,7 +56,7 @@ async fn a_body_that_is_too_large_is_answered_413_and_the_connection_lives_on() 
 }
 
 #[tokio::test]
-async fn a_body_of_unknown_length_is_held_to_the_same_limit() {
+async fn body_limit_applies_to_chunked_bodies() {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     let server = start(sizes(), Options { body_limit: 1000, ..quick() }).await;
@@ -80,7 +80,7 @@ async fn a_body_of_unknown_length_is_held_to_the_same_limit() {
 }
 
 /// Returns a router whose handler keeps its body until `release` is notified.
-fn keeping(entered: &Arc<Notify>, release: &Arc<Notify>) -> Router {
+fn body_holding_router(entered: &Arc<Notify>, release: &Arc<Notify>) -> Router {
     let (entered, release) = (Arc::clone(entered), Arc::clone(release));
     sizes().route(
         "/keep",
@@ -93,10 +93,10 @@ fn keeping(entered: &Arc<Notify>, release: &Arc<Notify>) -> Router {
 }
 
 #[tokio::test]
-async fn a_body_beyond_the_memory_for_bodies_waits_on_http1_and_is_refused_on_http2() {
+async fn body_over_budget_waits_on_http1_and_fails_on_http2() {
     let (entered, release) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
     let options = Options { body_limit: 2 << 20, body_budget: 3 << 20, ..quick() };
-    let server = start(keeping(&entered, &release), options).await;
+    let server = start(body_holding_router(&entered, &release), options).await;
     let large = vec![b'x'; 2 << 20];
     let (mut first, body) = (server.http1().await, large.clone());
     let first = tokio::spawn(async move { first.post("/keep", body).await.unwrap().text });
@@ -120,7 +120,7 @@ async fn a_body_beyond_the_memory_for_bodies_waits_on_http1_and_is_refused_on_ht
 }
 
 #[tokio::test]
-async fn many_large_bodies_at_once_are_all_served_on_connections_of_their_own() {
+async fn large_bodies_on_separate_connections_are_all_served() {
     let options = Options { body_budget: 4 << 20, ..quick() };
     let server = start(sizes(), options).await;
     let requests =
@@ -130,7 +130,7 @@ async fn many_large_bodies_at_once_are_all_served_on_connections_of_their_own() 
 
 #[tokio::test]
 async fn connections_beyond_the_limit_wait_for_their_turn() {
-    let server = start(sizes(), Options { max_connections: 2, spare_after: PATIENCE, ..quick() }).await;
+    let server = start(sizes(), Options { max_connections: 2, reclaim_idle_after: PATIENCE, ..quick() }).await;
     let [mut first, _second] = server.clients().await;
     first.post("/size", "x").await.unwrap();
     let third = async { server.http1().await.post("/size", "xx").await.unwrap().text };

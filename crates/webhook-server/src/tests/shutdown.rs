@@ -48,12 +48,12 @@ async fn a_request_in_flight_is_answered_after_the_linger() {
         }
         gate.release.notify_one();
         assert_eq!(request.await.unwrap().unwrap().text, "served");
-        assert_eq!(server.ended().await, Drained { cut_connections: 0, cut_requests: 0 });
+        assert_eq!(server.ended().await, ShutdownReport { aborted_connections: 0, aborted_requests: 0 });
     }
 }
 
 #[tokio::test]
-async fn what_is_left_at_the_end_of_the_drain_is_cut_and_counted() {
+async fn connections_left_after_drain_are_aborted_and_counted() {
     let gate = Gate::new();
     let server = start(gate.router(), quick()).await;
     let mut client = server.http1().await;
@@ -61,12 +61,12 @@ async fn what_is_left_at_the_end_of_the_drain_is_cut_and_counted() {
     gate.entered.notified().await;
     let _handshaking = TcpStream::connect(server.address).await.unwrap();
     server.terminate.cancel();
-    assert_eq!(server.ended().await, Drained { cut_connections: 2, cut_requests: 1 });
+    assert_eq!(server.ended().await, ShutdownReport { aborted_connections: 2, aborted_requests: 1 });
     request.await.unwrap().unwrap_err();
 }
 
 #[tokio::test]
-async fn after_termination_every_http1_answer_asks_to_close_and_new_connections_are_served() {
+async fn linger_serves_http1_with_connection_close() {
     let server = start(sizes(), Options { linger: ENDLESS, ..quick() }).await;
     let mut old = server.http1().await;
     assert_eq!(old.post("/size", "x").await.unwrap().headers.get(header::CONNECTION), None);
@@ -82,7 +82,7 @@ async fn after_termination_every_http1_answer_asks_to_close_and_new_connections_
 }
 
 #[tokio::test]
-async fn after_termination_http2_is_told_to_go_away_and_loses_nothing() {
+async fn linger_sends_goaway_and_loses_no_http2_request() {
     let gate = Gate::new();
     let server = start(gate.router(), Options { linger: ENDLESS, ..quick() }).await;
     let mut old = server.http2().await;
@@ -109,7 +109,7 @@ async fn after_termination_http2_is_told_to_go_away_and_loses_nothing() {
 }
 
 #[tokio::test]
-async fn a_connection_serves_what_it_was_opened_for_even_after_the_linger() {
+async fn first_request_is_served_even_after_linger() {
     let server = start(sizes(), Options { linger: Duration::from_secs(2), drain: PATIENCE, ..quick() }).await;
     let before = server.clients().await;
     server.terminate.cancel();
@@ -120,11 +120,11 @@ async fn a_connection_serves_what_it_was_opened_for_even_after_the_linger() {
     for mut client in before.into_iter().chain(during) {
         assert_eq!(client.post("/size", "x").await.unwrap().text, "1");
     }
-    assert_eq!(server.ended().await, Drained { cut_connections: 0, cut_requests: 0 });
+    assert_eq!(server.ended().await, ShutdownReport { aborted_connections: 0, aborted_requests: 0 });
 }
 
 #[tokio::test]
-async fn an_idle_connection_is_closed_after_the_linger_and_the_server_returns() {
+async fn idle_connections_close_after_linger_and_server_returns() {
     let server = start(sizes(), Options { drain: PATIENCE, ..quick() }).await;
     let mut clients = server.clients().await;
     for client in &mut clients {
@@ -133,7 +133,7 @@ async fn an_idle_connection_is_closed_after_the_linger_and_the_server_returns() 
     let asked = Instant::now();
     server.terminate.cancel();
     let drained = server.ended().await;
-    assert_eq!(drained, Drained { cut_connections: 0, cut_requests: 0 });
+    assert_eq!(drained, ShutdownReport { aborted_connections: 0, aborted_requests: 0 });
     let took = asked.elapsed();
     assert!(took >= quick().linger && took < PATIENCE / 2, "{took:?}");
 }

@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 use webhook_certs::crypto::provider;
 use webhook_certs::{CaSecret, CertResolver, Jitter, Leaf, LeafRequest, Step};
 
-use webhook_server::{Drained, Options, Server, Telemetry, UnservedReason, Unserved};
+use webhook_server::{ShutdownReport, Options, Server, Telemetry, UnservedReason, Unserved};
 
 const NAME: &str = "webhook.example.svc";
 
@@ -84,7 +84,7 @@ struct Running {
     address: SocketAddr,
     terminate: CancellationToken,
     telemetry: Telemetry,
-    task: JoinHandle<Drained>,
+    task: JoinHandle<ShutdownReport>,
 }
 
 /// Returns options with short shutdown periods, and a request timeout that a busy machine does not exceed.
@@ -131,7 +131,7 @@ impl Running {
         [self.http1().await, self.http2().await]
     }
 
-    async fn ended(self) -> Drained {
+    async fn ended(self) -> ShutdownReport {
         tokio::time::timeout(PATIENCE, self.task).await.expect("the server does not end").unwrap()
     }
 }

@@ -1,15 +1,15 @@
-use belay_decide::drain::{Memory, Moment};
+use belay_decide::drain::{LocalHoldState, Moment};
 use jiff::Timestamp;
 
 use super::*;
 
 #[test]
-fn the_oldest_victims_are_forgotten_and_the_memory_stays_bounded() {
-    let victims = Victims::default();
+fn oldest_entries_are_dropped_at_capacity() {
+    let victims = PodMemory::default();
     let mut memory = victims.lock();
     for second in 0..(CAPACITY as u64 * 2) {
         let first = Moment { wall: Timestamp::UNIX_EPOCH, uptime: Duration::from_secs(second) };
-        let one = Memory { first, last: first.uptime, limit: Duration::from_mins(10), released: false };
+        let one = LocalHoldState { first, last: first.uptime, limit: Duration::from_mins(10), released: false };
         memory.put(&format!("uid-{second}"), one);
         assert!(memory.by_uid.len() <= CAPACITY);
     }

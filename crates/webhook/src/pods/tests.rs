@@ -4,7 +4,7 @@ use super::*;
 use crate::skim::from_slice;
 
 #[test]
-fn a_pod_is_of_the_workload_that_its_controller_is_named_after() {
+fn workload_is_derived_from_controlling_replica_set() {
     let owner = |kind, name, controller| json!({"kind": kind, "name": name, "controller": controller});
     let set = owner("ReplicaSet", "web-a", true);
     let rollout = belay_decide::view::WorkloadKind::Rollout.qualified("web");

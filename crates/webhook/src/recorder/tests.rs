@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use belay_api as api;
-use belay_cluster::testing::{ApiServer, Asked, Reply};
+use belay_cluster::testing::{ApiServer, RecordedRequest, Reply};
 
 const STATUS: &str = "PATCH /apis/belay.dev/v1alpha1/namespaces/shop/evictionholds/web-1-u/status";
 
@@ -51,7 +51,7 @@ fn queue() -> (Recorder, mpsc::Receiver<Entry>) {
 }
 
 #[test]
-fn a_request_is_noted_where_the_last_that_is_known_is_a_minute_old() {
+fn retry_is_recorded_if_last_request_is_a_minute_old() {
     use HoldTrigger::{Eviction, NodeRemoval};
     let table = [
         ("requestedAt is recent", Eviction, None, 59, false),
@@ -64,14 +64,14 @@ fn a_request_is_noted_where_the_last_that_is_known_is_a_minute_old() {
     for (name, trigger, last, at, noted) in table {
         let (recorder, mut entries) = queue();
         recorder.record_retry(&hold(trigger, last), after(at));
-        let expected = What::Asked { name: "web-1-u".into(), uid: "e".into(), at: after(at).wall };
-        let expected = noted.then(|| Entry { namespace: "shop".into(), what: expected });
+        let expected = Operation::SetLastRequestedAt { name: "web-1-u".into(), uid: "e".into(), at: after(at).wall };
+        let expected = noted.then(|| Entry { namespace: "shop".into(), operation: expected });
         assert_eq!(entries.try_recv().ok(), expected, "{name}");
     }
 }
 
 #[test]
-fn a_replica_notes_a_hold_once_a_minute_however_late_it_sees_what_was_written() {
+fn status_is_updated_once_a_minute_despite_stale_cache() {
     let (recorder, mut entries) = queue();
     let (one, other) =
         (hold(HoldTrigger::Eviction, None), HoldView { uid: "f".into(), ..hold(HoldTrigger::NodeRemoval, None) });
@@ -79,7 +79,7 @@ fn a_replica_notes_a_hold_once_a_minute_however_late_it_sees_what_was_written() 
     for second in 0..200 {
         recorder.record_retry(&one, after(second));
         while let Ok(entry) = entries.try_recv() {
-            recorder.waiting.lock().remove(&entry.key());
+            recorder.queued.lock().remove(&entry.key());
             noted.push(second);
         }
     }
@@ -89,47 +89,52 @@ fn a_replica_notes_a_hold_once_a_minute_however_late_it_sees_what_was_written() 
 }
 
 #[test]
-fn what_waits_to_be_written_is_not_queued_again_and_a_full_queue_is_counted() {
+fn queue_deduplicates_and_counts_overflow() {
     let (recorder, mut entries) = queue();
     let spec = hold(HoldTrigger::Eviction, None).spec;
     recorder.record("shop", spec.clone());
     recorder.record("shop", spec.clone());
     recorder.record("shop", HoldSpec { reason: HoldReason::Busy, ..spec.clone() });
     let reasons: Vec<_> = std::iter::from_fn(|| entries.try_recv().ok())
-        .map(|entry| match entry.what {
-            What::Hold(spec, _) => spec.reason,
-            What::Asked { .. } => panic!("{entry:?}"),
+        .map(|entry| match entry.operation {
+            Operation::CreateHold(spec, _) => spec.reason,
+            Operation::SetLastRequestedAt { .. } => panic!("{entry:?}"),
         })
         .collect();
     assert_eq!(reasons, [HoldReason::Handover, HoldReason::Busy]);
-    for number in 0..=QUEUE {
+    for number in 0..=QUEUE_CAPACITY {
         recorder.record("shop", HoldSpec { victim_uid: format!("u-{number}"), ..spec.clone() });
     }
     let text = recorder.metrics.encode().unwrap();
     assert!(text.contains("belay_hold_records_total{result=\"QueueFull\"} 1"), "{text}");
 }
 
-async fn written(reply: impl Fn(&Asked) -> Reply + Send + Sync + 'static) -> (Result<Written, ApplyError>, Vec<Asked>) {
+async fn written(
+    reply: impl Fn(&RecordedRequest) -> Reply + Send + Sync + 'static,
+) -> (Result<WriteOutcome, ApplyError>, Vec<RecordedRequest>) {
     let api = ApiServer::start(reply).await;
-    let what = What::Asked { name: "web-1-u".into(), uid: "e".into(), at: start() };
-    let result = write_with_retries(&api.client, &Entry { namespace: "shop".into(), what }).await;
-    (result, api.asked())
+    let what = Operation::SetLastRequestedAt { name: "web-1-u".into(), uid: "e".into(), at: start() };
+    let result = write_with_retries(&api.client, &Entry { namespace: "shop".into(), operation: what }).await;
+    (result, api.take_requests())
 }
 
 #[tokio::test]
-async fn a_note_changes_nothing_but_its_field_of_that_very_hold() {
-    let whole = api::EvictionHold::of(&hold(HoldTrigger::Eviction, None).spec);
+async fn status_patch_sets_one_field_with_uid_precondition() {
+    let whole = api::EvictionHold::from_spec(&hold(HoldTrigger::Eviction, None).spec);
     let whole: Value = serde_json::to_value(whole).unwrap();
     let (result, asked) = written(move |_| Reply::Json(whole.clone())).await;
-    assert_eq!(result.unwrap(), Written::Noted);
+    assert_eq!(result.unwrap(), WriteOutcome::Noted);
     assert_eq!(asked.len(), 1);
-    assert_eq!((asked[0].what.as_str(), asked[0].content_type.as_str()), (STATUS, "application/merge-patch+json"));
+    assert_eq!(
+        (asked[0].method_and_path.as_str(), asked[0].content_type.as_str()),
+        (STATUS, "application/merge-patch+json")
+    );
     let expected = json!({"metadata": {"uid": "e"}, "status": {"lastRequestedAt": "2026-11-30T12:00:00Z"}});
     assert_eq!(asked[0].body, expected);
 }
 
 #[tokio::test]
-async fn a_note_on_a_hold_that_is_gone_is_nothing_to_be_troubled_about_and_a_missing_right_is() {
+async fn deleted_hold_is_benign_but_forbidden_is_not() {
     for (code, label, benign) in [(404, "Gone", true), (409, "Conflict", true), (403, "Forbidden", false)] {
         let (result, asked) = written(move |_| Reply::Status(code, "words")).await;
         let error = result.unwrap_err();

@@ -3,7 +3,7 @@ use base64::prelude::BASE64_STANDARD;
 use super::*;
 
 #[test]
-fn bodies_of_every_client_are_read() {
+fn eviction_bodies_of_all_clients_are_parsed() {
     let table = [
         (
             "kubectl drain --dry-run=server sets it only in the body",
@@ -28,7 +28,7 @@ fn bodies_of_every_client_are_read() {
 }
 
 #[test]
-fn a_request_needs_nothing_but_its_uid() {
+fn request_requires_only_uid() {
     let review = Review::parse(br#"{"request":{"uid":"u","escaped":"\u0041"}}"#).unwrap();
     let request = review.request.unwrap();
     assert_eq!((&*request.uid, request.user(), request.dry_run), ("u", "", None));
@@ -38,37 +38,38 @@ fn a_request_needs_nothing_but_its_uid() {
 }
 
 #[test]
-fn a_recorded_review_is_skimmed_as_serde_json_reads_it() {
+fn skimmed_review_matches_serde_json() {
     let text = include_str!("../../../../tests/fixtures/admission-reviews/pod-eviction-by-kubectl-drain.json");
     let read: Review<'_> = serde_json::from_str(text).unwrap();
-    let skimmed: Review<'_> = Review::parse_whole(text.as_bytes()).unwrap();
+    let skimmed: Review<'_> = Review::parse_with_object(text.as_bytes()).unwrap();
     assert_eq!(format!("{skimmed:?}"), format!("{read:?}"));
     assert!(!format!("{read:?}").contains("None"), "it has all fields: {read:?}");
 }
 
 #[test]
-fn what_has_no_escapes_is_not_copied() {
+fn string_without_escapes_is_borrowed() {
     let request = Review::parse(br#"{"request":{"uid":"u","name":"web"}}"#).unwrap().request.unwrap();
     assert!(matches!(request.name, Some(Cow::Borrowed("web"))));
 }
 
 #[test]
-fn the_version_and_uid_of_a_review_are_echoed_as_text() {
-    let wire: serde_json::Value = serde_json::from_slice(&Answer::default().encode(Some("v\"2"), "\\")).unwrap();
+fn echoed_version_and_uid_are_escaped() {
+    let wire: serde_json::Value =
+        serde_json::from_slice(&AdmissionResponse::default().encode(Some("v\"2"), "\\")).unwrap();
     let response = serde_json::json!({"uid": "\\", "allowed": true});
     assert_eq!(wire, serde_json::json!({"apiVersion": "v\"2", "kind": "AdmissionReview", "response": response}));
 }
 
 #[test]
-fn a_refusal_looks_like_a_disruption_budgets() {
-    let answer = Answer {
-        refusal: Some(Refusal {
+fn denial_has_the_shape_of_a_pdb_denial() {
+    let answer = AdmissionResponse {
+        denial: Some(Denial {
             message: "belay: holding web".into(),
             cause: "ReplacementStarting",
             awaited: "replacement web-2 is starting".into(),
             retry_after_seconds: None,
         }),
-        ..Answer::default()
+        ..AdmissionResponse::default()
     };
     let wire: serde_json::Value = serde_json::from_slice(&answer.encode(None, "u")).unwrap();
     let expected = serde_json::json!({
@@ -82,17 +83,20 @@ fn a_refusal_looks_like_a_disruption_budgets() {
 }
 
 #[test]
-fn a_patch_of_any_length_arrives_whole() {
-    for length in [0, 1, 2, 3, 4, 5, USUAL_BYTES, 5000] {
-        let answer = Answer { patch: Some(vec![0xfb; length]), ..Answer::default() };
+fn patch_of_any_length_round_trips() {
+    for length in [0, 1, 2, 3, 4, 5, INITIAL_CAPACITY, 5000] {
+        let answer = AdmissionResponse { patch: Some(vec![0xfb; length]), ..AdmissionResponse::default() };
         let wire: serde_json::Value = serde_json::from_slice(&answer.encode(None, r#"u"}}"#)).unwrap();
         assert_eq!(BASE64_STANDARD.decode(wire["response"]["patch"].as_str().unwrap()).ok(), answer.patch);
     }
 }
 
 #[test]
-fn an_allowed_answer_carries_warnings_and_patch() {
-    let answer = Answer { patch: Some(b"[]".to_vec()), ..Answer::allow_with("belay: look".into()) };
+fn allowed_response_includes_warnings_and_patch() {
+    let answer = AdmissionResponse {
+        patch: Some(b"[]".to_vec()),
+        ..AdmissionResponse::allow_with_warning("belay: look".into())
+    };
     let wire: serde_json::Value = serde_json::from_slice(&answer.encode(Some("admission.k8s.io/v1"), "u")).unwrap();
     assert_eq!(
         wire["response"],

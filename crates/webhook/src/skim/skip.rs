@@ -27,7 +27,7 @@ pub(super) fn plain_string<S: Simd>(simd: S, json: &[u8]) -> Option<(&[u8], &[u8
     let (text, mut start) = (json.strip_prefix(b"\"")?, 0);
     loop {
         let block = Block::at(simd, text, start)?;
-        let ends = block.places(b'"') | block.places(b'\\');
+        let ends = block.mask_of(b'"') | block.mask_of(b'\\');
         if ends != 0 {
             let (said, rest) = text.split_at_checked(start + ends.trailing_zeros() as usize)?;
             return Some((said, rest.strip_prefix(b"\"")?));
@@ -40,7 +40,7 @@ pub(super) fn plain_string<S: Simd>(simd: S, json: &[u8]) -> Option<(&[u8], &[u8
 fn string<S: Simd>(simd: S, json: &[u8]) -> Option<usize> {
     let (mut escapes, mut start) = (Escapes::default(), 1);
     loop {
-        let marks = escapes.marks(Block::at(simd, json, start)?);
+        let marks = escapes.unescaped_quotes(Block::at(simd, json, start)?);
         if marks != 0 {
             return Some(start + marks.trailing_zeros() as usize + 1);
         }
@@ -56,10 +56,10 @@ fn container<S: Simd>(simd: S, json: &[u8], open: u8, close: u8) -> Option<usize
     let mut begins_inside = 0_u64;
     loop {
         let block = Block::at(simd, json, start)?;
-        let (marks, opening) = (escapes.marks(block), block.places(open));
-        let mut brackets = opening | block.places(close);
+        let (marks, opening) = (escapes.unescaped_quotes(block), block.mask_of(open));
+        let mut brackets = opening | block.mask_of(close);
         if brackets != 0 {
-            brackets &= !(behind_odd_number(marks) ^ begins_inside);
+            brackets &= !(prefix_xor(marks) ^ begins_inside);
         }
         while brackets != 0 {
             let at = brackets.trailing_zeros();
@@ -77,7 +77,7 @@ fn container<S: Simd>(simd: S, json: &[u8], open: u8, close: u8) -> Option<usize
 /// Computes the prefix XOR of a bitmask. For a mask of quotes, the result marks the bytes inside strings. See Langdale
 /// and Lemire, "Parsing Gigabytes of JSON per Second", section 3.1.1.
 #[inline(always)]
-fn behind_odd_number(marks: u64) -> u64 {
+fn prefix_xor(marks: u64) -> u64 {
     [1, 2, 4, 8, 16, 32].into_iter().fold(marks, |odd, by| odd ^ odd << by)
 }
 
@@ -98,7 +98,7 @@ impl<S: Simd> Block<S> {
 
     /// Returns a bitmask of the positions of `byte`. The lowest bit is the first position.
     #[inline(always)]
-    fn places(self, byte: u8) -> u64 {
+    fn mask_of(self, byte: u8) -> u64 {
         self.0.simd_eq(byte).to_bitmask()
     }
 }
@@ -117,14 +117,14 @@ struct Escapes(u64);
 impl Escapes {
     /// Returns a bitmask of the quotes in the next block that start or end a string.
     #[inline(always)]
-    fn marks<S: Simd>(&mut self, block: Block<S>) -> u64 {
-        let mut escaping = block.places(b'\\');
+    fn unescaped_quotes<S: Simd>(&mut self, block: Block<S>) -> u64 {
+        let mut escaping = block.mask_of(b'\\');
         if escaping & (escaping << 1 | self.0) != 0 {
             escaping = unescaped(escaping & !self.0);
         }
         let escaped = escaping << 1 | self.0;
         self.0 = escaping >> (BLOCK - 1);
-        block.places(b'"') & !escaped
+        block.mask_of(b'"') & !escaped
     }
 }
 

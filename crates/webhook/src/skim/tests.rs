@@ -9,7 +9,7 @@ use super::*;
 /// A struct with one field of each type that is read from a review.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct Few<'a> {
+struct Sample<'a> {
     name: Cow<'a, str>,
     flag: Option<bool>,
     owners: Vec<Owner<'a>>,
@@ -24,7 +24,7 @@ struct Owner<'a> {
 }
 
 skim_fields! {
-    Few { name: "name", flag: "flag", owners: "owners", whole: "whole" }
+    Sample { name: "name", flag: "flag", owners: "owners", whole: "whole" }
     Owner { kind: "kind" }
 }
 
@@ -35,7 +35,7 @@ impl<'a> Skim<'a> for Vec<Owner<'a>> {
 }
 
 /// Formats the result for comparison, because `RawValue` does not implement `PartialEq`.
-fn said(few: Option<Few<'_>>) -> Option<String> {
+fn debug_string(few: Option<Sample<'_>>) -> Option<String> {
     few.map(|few| format!("{few:?}"))
 }
 
@@ -85,7 +85,7 @@ proptest! {
     #![proptest_config(Config { failure_persistence: None, ..Config::with_cases(400) })]
 
     #[test]
-    fn a_value_ends_where_it_ends_whatever_follows(value in any_json(), follows in text()) {
+    fn value_length_ignores_trailing_input(value in any_json(), follows in text()) {
         let json = value.to_string();
         for level in levels() {
             prop_assert_eq!(length(level, &format!("{json},{follows}")), Some(json.len()));
@@ -94,33 +94,33 @@ proptest! {
     }
 
     #[test]
-    fn json_is_read_as_serde_json_reads_it(json in few_among_many()) {
+    fn valid_json_matches_serde_json(json in few_among_many()) {
         for level in levels() {
-            prop_assert_eq!(said(read_at(level, json.as_bytes())), said(Some(serde_json::from_str(&json).unwrap())));
+            prop_assert_eq!(debug_string(from_slice_with_level(level, json.as_bytes())), debug_string(Some(serde_json::from_str(&json).unwrap())));
         }
     }
 
     #[test]
-    fn so_is_what_is_json_still_after_a_slip(json in few_among_many(), at in any::<prop::sample::Index>()) {
+    fn mutated_valid_json_matches_serde_json(json in few_among_many(), at in any::<prop::sample::Index>()) {
         for slip in br#" ",:\{}[]n"# {
             let mut json = json.clone().into_bytes();
             json.insert(at.index(json.len()), *slip);
-            let read = said(from_slice(&json));
-            if let Some(expected) = said(serde_json::from_slice(&json).ok()) {
+            let read = debug_string(from_slice(&json));
+            if let Some(expected) = debug_string(serde_json::from_slice(&json).ok()) {
                 prop_assert_eq!(read, Some(expected));
             }
         }
     }
 
     #[test]
-    fn what_breaks_off_is_not_read(json in few_among_many(), cut in any::<prop::sample::Index>()) {
+    fn truncated_json_is_rejected(json in few_among_many(), cut in any::<prop::sample::Index>()) {
         let json = json.trim_end();
-        prop_assert!(from_slice::<Few<'_>>(&json.as_bytes()[..cut.index(json.len())]).is_none());
+        prop_assert!(from_slice::<Sample<'_>>(&json.as_bytes()[..cut.index(json.len())]).is_none());
     }
 }
 
 #[test]
-fn an_escape_may_stand_at_any_place_of_a_block() {
+fn escape_is_handled_at_any_block_offset() {
     for before in 0..200 {
         for escape in [r#"\""#, r"\\", r#"\\\""#, r"\\\\"] {
             // Test both with and without a bracket in the same block.
@@ -135,14 +135,14 @@ fn an_escape_may_stand_at_any_place_of_a_block() {
 }
 
 #[test]
-fn a_field_is_found_however_it_and_those_before_it_are_written() {
+fn field_is_found_despite_escapes_and_whitespace() {
     for json in [r#"{"n\u0061me":"a"}"#, r#"{"o\"":1,"name":"a"}"#, r#"{"o":1 ,"p" :2,"q": 3, "name":"a"}"#] {
-        assert_eq!(from_slice::<Few<'_>>(json.as_bytes()).unwrap().name, "a", "{json}");
+        assert_eq!(from_slice::<Sample<'_>>(json.as_bytes()).unwrap().name, "a", "{json}");
     }
 }
 
 #[test]
-fn what_is_walked_has_to_be_json() {
+fn invalid_json_outside_skipped_values_is_rejected() {
     for json in [
         r#"{"name":"a",}"#,
         r#"{,"name":"a"}"#,
@@ -164,7 +164,7 @@ fn what_is_walked_has_to_be_json() {
         r#"{"name":"\ud800"}"#,
         r#"{"name":"a"}{}"#,
     ] {
-        assert!(from_slice::<Few<'_>>(json.as_bytes()).is_none(), "{json}");
+        assert!(from_slice::<Sample<'_>>(json.as_bytes()).is_none(), "{json}");
     }
-    assert!(from_slice::<Few<'_>>(b"{\"name\":\"\xff\"}").is_none(), "parsed strings must be valid UTF-8");
+    assert!(from_slice::<Sample<'_>>(b"{\"name\":\"\xff\"}").is_none(), "parsed strings must be valid UTF-8");
 }

@@ -14,10 +14,10 @@ use prometheus_client::metrics::gauge::Gauge;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use belay_cluster::cache::costs::{CostSink, Costs};
+use belay_cluster::cache::costs::{CostSink, DeletionCostCache};
 use belay_cluster::project;
-use belay_cluster::project::cost::LeftOut;
-use belay_cluster::testing::{ApiServer, Asked, Reply};
+use belay_cluster::project::cost::CostExclusions;
+use belay_cluster::testing::{ApiServer, RecordedRequest, Reply};
 use belay_cluster::watch::discovery::Resources;
 
 const ZONE: &str = "topology.kubernetes.io/zone";
@@ -39,9 +39,9 @@ evictionHold: {excludedNamespaces: [shut]}
 /// The fake API server's replies, keyed by request.
 type Stored = Arc<Mutex<BTreeMap<String, Reply>>>;
 
-struct Stage {
+struct Fixture {
     webhook: Webhook,
-    costs: Costs,
+    costs: DeletionCostCache,
     stored: Stored,
     api: ApiServer,
 }
@@ -100,25 +100,25 @@ fn cluster(options: belay_decide::cost::Options) -> Cluster {
     cluster
 }
 
-async fn stage() -> Stage {
+async fn stage() -> Fixture {
     let stored = Stored::default();
     let answering = Arc::clone(&stored);
-    let api = ApiServer::start(move |asked: &Asked| {
-        answering.lock().get(&asked.what).cloned().unwrap_or(Reply::Status(404, "there is no such pod"))
+    let api = ApiServer::start(move |asked: &RecordedRequest| {
+        answering.lock().get(&asked.method_and_path).cloned().unwrap_or(Reply::Status(404, "there is no such pod"))
     })
     .await;
     let config = testing::config(RULES);
     let (rules, selects) = config.busy_hints.compile().unwrap();
-    let costs = Costs::new(cluster(config.deletion_cost.options()));
-    let left_out = LeftOut::of(config.rules("belay-system"), &selects, &rules);
-    let webhook = Webhook::with(&config, |handlers| {
-        handlers.bind_time = Some(BindTime::new(costs.clone(), Vec::new(), left_out));
-        handlers.live = Some(LiveReader::new(api.client.clone(), Resources::default()).patient());
+    let costs = DeletionCostCache::new(cluster(config.deletion_cost.options()));
+    let left_out = CostExclusions::new(config.rules("belay-system"), &selects, &rules);
+    let webhook = Webhook::with_setup(&config, |handlers| {
+        handlers.bindings = Some(BindingState::new(costs.clone(), Vec::new(), left_out));
+        handlers.live = Some(LiveReader::new(api.client.clone(), Resources::default()).with_long_timeout());
     });
-    Stage { webhook, costs, stored, api }
+    Fixture { webhook, costs, stored, api }
 }
 
-impl Stage {
+impl Fixture {
     /// Stores the pod in the fake API server.
     fn store(&self, pod: Value) {
         let meta = &pod["metadata"];
@@ -128,8 +128,8 @@ impl Stage {
     }
 
     /// Adds the pod to the cache, as a watch would.
-    fn see(&self, pod: &Value) {
-        let left_out = &self.webhook.handlers.bind_time.as_ref().unwrap().left_out;
+    fn cache_pod(&self, pod: &Value) {
+        let left_out = &self.webhook.handlers.bindings.as_ref().unwrap().left_out;
         let now = Clock::wall();
         let known = project::cost::pod(&serde_json::from_value(pod.clone()).unwrap(), left_out, now);
         self.costs.write(|cluster| cluster.put_pod(known, now));
@@ -151,8 +151,8 @@ impl Stage {
         Some(binding["metadata"]["annotations"][COST].as_str().unwrap().parse().unwrap())
     }
 
-    fn asked(&self) -> Vec<String> {
-        self.api.asked().into_iter().map(|asked| asked.what).collect()
+    fn api_requests(&self) -> Vec<String> {
+        self.api.take_requests().into_iter().map(|asked| asked.method_and_path).collect()
     }
 
     fn rank(&self, node: &str) -> i32 {
@@ -168,13 +168,13 @@ impl Stage {
 }
 
 #[tokio::test]
-async fn a_pods_value_and_its_record_land_in_its_own_binding_whatever_that_carries() {
+async fn cost_and_ownership_record_are_added_to_binding() {
     let given = [None, Some(Value::Null), Some(json!({})), Some(json!({"other.example/a~b": "x", "": ""}))];
     for (name, node) in [("n1", "n1"), ("n2", "n2")] {
         for annotations in &given {
             let stage = stage().await;
             stage.store(pod("web", "web-1"));
-            stage.see(&pod("web", "web-1"));
+            stage.cache_pod(&pod("web", "web-1"));
             let mut review = bind("web-1", node);
             if let Some(annotations) = annotations {
                 review["request"]["object"]["metadata"]["annotations"] = annotations.clone();
@@ -190,13 +190,13 @@ async fn a_pods_value_and_its_record_land_in_its_own_binding_whatever_that_carri
             // A concurrent update of the pod makes the bind fail instead of being overwritten.
             expected["metadata"]["resourceVersion"] = json!("1");
             assert_eq!(patched(&review, &response), expected, "{name}, and nothing else: {annotations:?}");
-            assert_eq!((stage.asked(), stage.stamps()), (vec![POD.to_owned()], "1".to_owned()));
+            assert_eq!((stage.api_requests(), stage.stamps()), (vec![POD.to_owned()], "1".to_owned()));
         }
     }
 }
 
 #[tokio::test]
-async fn a_pod_that_was_not_seen_yet_is_read_and_gets_its_value_all_the_same() {
+async fn uncached_pod_is_read_and_gets_a_cost() {
     let stage = stage().await;
     stage.store(pod("web", "web-1"));
     assert_eq!(stage.bind(&bind("web-1", "n1")).await, Some(stage.rank("n1")));
@@ -214,7 +214,7 @@ async fn a_pod_that_was_not_seen_yet_is_read_and_gets_its_value_all_the_same() {
 }
 
 #[tokio::test]
-async fn what_the_live_pod_says_goes_before_what_the_cache_knows() {
+async fn live_pod_takes_precedence_over_cache() {
     let annotated =
         |annotations: Value| merged(pod("web", "web-1"), &json!({"metadata": {"annotations": annotations}}));
     let ours = |value: &str| json!({COST: value}).to_string();
@@ -243,17 +243,17 @@ async fn what_the_live_pod_says_goes_before_what_the_cache_knows() {
         for is_seen in [true, false] {
             let stage = stage().await;
             if is_seen {
-                stage.see(&pod("web", "web-1"));
+                stage.cache_pod(&pod("web", "web-1"));
             }
             stage.store(live.clone());
             assert_eq!(stage.bind(&bind("web-1", "n1")).await, None, "{name}");
-            assert_eq!((stage.asked(), stage.stamps()), (vec![POD.to_owned()], "0".to_owned()), "{name}");
+            assert_eq!((stage.api_requests(), stage.stamps()), (vec![POD.to_owned()], "0".to_owned()), "{name}");
         }
     }
 }
 
 #[tokio::test]
-async fn a_record_of_other_hints_is_gone_on_with() {
+async fn existing_ownership_record_is_extended() {
     let hint = "cluster-autoscaler.kubernetes.io/safe-to-evict";
     for (record, kept) in [(json!({hint: "true"}).to_string(), Some("true")), (String::new(), None)] {
         let stage = stage().await;
@@ -269,7 +269,7 @@ async fn a_record_of_other_hints_is_gone_on_with() {
 }
 
 #[tokio::test]
-async fn a_binding_of_another_version_of_the_pod_is_left_alone() {
+async fn binding_with_other_resource_version_is_not_patched() {
     let stage = stage().await;
     stage.store(pod("web", "web-1"));
     let of_version = |version: &str| {
@@ -282,7 +282,7 @@ async fn a_binding_of_another_version_of_the_pod_is_left_alone() {
 }
 
 #[tokio::test]
-async fn annotations_that_the_binding_itself_brings_are_left_alone() {
+async fn existing_binding_annotations_are_not_overwritten() {
     for key in [COST, MANAGED] {
         let stage = stage().await;
         stage.store(pod("web", "web-1"));
@@ -294,7 +294,7 @@ async fn annotations_that_the_binding_itself_brings_are_left_alone() {
 }
 
 #[tokio::test]
-async fn where_no_value_can_come_of_it_the_api_server_is_not_asked() {
+async fn pod_is_not_read_if_it_cannot_get_a_cost() {
     let merge = |merge: Value| merged(bind("web-1", "n1"), &merge);
     let object = |object: Value| merge(json!({"request": {"object": object}}));
     let single = pod("single", "web-1");
@@ -319,41 +319,45 @@ async fn where_no_value_can_come_of_it_the_api_server_is_not_asked() {
     for (name, seen, review) in table {
         let stage = stage().await;
         if let Some(seen) = seen {
-            stage.see(&seen);
+            stage.cache_pod(&seen);
         }
         for namespace in ["shop", "shut", "kube-system", "belay-system"] {
             stage.store(merged(pod("web", "web-1"), &json!({"metadata": {"namespace": namespace}})));
         }
         assert_eq!(stage.bind(&review).await, None, "{name}");
-        assert_eq!(stage.asked(), Vec::<String>::new(), "{name}");
+        assert_eq!(stage.api_requests(), Vec::<String>::new(), "{name}");
     }
     // Pods with a topology spread constraint get a cost even on a do-not-disrupt node.
     let stage = stage().await;
-    stage.see(&pod("level", "web-1"));
+    stage.cache_pod(&pod("level", "web-1"));
     stage.store(pod("level", "web-1"));
     assert!(stage.bind(&bind("web-1", "kept")).await.is_some());
 }
 
 #[tokio::test]
-async fn without_caches_or_costs_a_pod_is_bound_as_it_is() {
+async fn binding_is_not_patched_if_unsynced_or_disabled() {
     let mut stage = stage().await;
     stage.store(pod("web", "web-1"));
-    let health = |stage: &mut Stage, health| {
-        Arc::get_mut(&mut stage.webhook.handlers).unwrap().bind_time.as_mut().unwrap().health = health;
+    let health = |stage: &mut Fixture, health| {
+        Arc::get_mut(&mut stage.webhook.handlers).unwrap().bindings.as_mut().unwrap().health = health;
     };
     let (filled, empty) = (Health::new("pods", Gauge::default()), Health::new("nodes", Gauge::default()));
-    filled.absent();
+    filled.mark_absent();
     health(&mut stage, vec![filled.clone(), empty.clone()]);
-    assert_eq!((stage.bind(&bind("web-1", "n1")).await, stage.asked().len()), (None, 0), "one cache is not filled");
-    empty.absent();
+    assert_eq!(
+        (stage.bind(&bind("web-1", "n1")).await, stage.api_requests().len()),
+        (None, 0),
+        "one cache is not filled"
+    );
+    empty.mark_absent();
     assert!(stage.bind(&bind("web-1", "n1")).await.is_some(), "all are");
-    stage.asked();
-    Arc::get_mut(&mut stage.webhook.handlers).unwrap().bind_time = None;
-    assert_eq!((stage.bind(&bind("web-1", "n1")).await, stage.asked().len()), (None, 0), "costs are off");
+    stage.api_requests();
+    Arc::get_mut(&mut stage.webhook.handlers).unwrap().bindings = None;
+    assert_eq!((stage.bind(&bind("web-1", "n1")).await, stage.api_requests().len()), (None, 0), "costs are off");
 }
 
 #[tokio::test]
-async fn an_api_server_that_fails_holds_up_no_bind() {
+async fn api_server_error_does_not_block_binding() {
     let failing = [
         ("overloaded", Reply::Status(429, "too many requests"), true),
         ("broken", Reply::Status(500, "etcdserver: leader changed"), true),
@@ -363,12 +367,16 @@ async fn an_api_server_that_fails_holds_up_no_bind() {
     ];
     for (name, reply, is_rested) in failing {
         let stage = stage().await;
-        stage.see(&pod("web", "web-1"));
+        stage.cache_pod(&pod("web", "web-1"));
         stage.stored.lock().insert(POD.to_owned(), reply);
-        assert_eq!((stage.bind(&bind("web-1", "n1")).await, stage.asked().len()), (None, 1), "{name}");
+        assert_eq!((stage.bind(&bind("web-1", "n1")).await, stage.api_requests().len()), (None, 1), "{name}");
         stage.store(pod("web", "web-1"));
         if is_rested {
-            assert_eq!((stage.bind(&bind("web-1", "n1")).await, stage.asked().len()), (None, 0), "{name}: backs off");
+            assert_eq!(
+                (stage.bind(&bind("web-1", "n1")).await, stage.api_requests().len()),
+                (None, 0),
+                "{name}: backs off"
+            );
             tokio::time::pause();
             tokio::time::advance(Duration::from_secs(5)).await;
             tokio::time::resume();
@@ -378,21 +386,21 @@ async fn an_api_server_that_fails_holds_up_no_bind() {
 }
 
 #[tokio::test]
-async fn an_api_server_that_is_slow_or_not_there_is_not_waited_for() {
+async fn slow_or_unavailable_api_server_does_not_block_binding() {
     let silent = {
         let mut stage = stage().await;
-        stage.see(&pod("web", "web-1"));
-        stage.stored.lock().insert(POD.to_owned(), Reply::Silence);
+        stage.cache_pod(&pod("web", "web-1"));
+        stage.stored.lock().insert(POD.to_owned(), Reply::Hang);
         // Unlike the other tests, use a reader with the normal timeout.
         let live = LiveReader::new(stage.api.client.clone(), Resources::default());
         Arc::get_mut(&mut stage.webhook.handlers).unwrap().live = Some(live);
         stage
     };
     let bound = tokio::time::timeout(Duration::from_secs(20), silent.bind(&bind("web-1", "n1"))).await;
-    assert_eq!((bound, silent.asked().len()), (Ok(None), 1), "slow");
+    assert_eq!((bound, silent.api_requests().len()), (Ok(None), 1), "slow");
 
     let mut away = stage().await;
-    away.see(&pod("web", "web-1"));
+    away.cache_pod(&pod("web", "web-1"));
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     drop(listener);
@@ -405,7 +413,7 @@ async fn an_api_server_that_is_slow_or_not_there_is_not_waited_for() {
 }
 
 #[tokio::test]
-async fn a_dry_run_is_told_the_value_and_changes_nothing() {
+async fn dry_run_gets_a_cost_without_side_effects() {
     let stage = stage().await;
     stage.store(pod("level", "web-1"));
     stage.store(pod("level", "web-2"));
@@ -419,7 +427,7 @@ async fn a_dry_run_is_told_the_value_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_pod_that_is_bound_without_a_value_is_reckoned_with_all_the_same() {
+async fn pod_bound_without_cost_still_counts_toward_spread() {
     let stage = stage().await;
     for name in ["web-1", "web-2"] {
         stage.store(pod("level", name));

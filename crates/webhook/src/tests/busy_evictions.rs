@@ -13,7 +13,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use super::*;
 use belay_cluster::cache::index::{BusyPodSink, LinkedSink, OwnerSink};
 use belay_cluster::project;
-use belay_cluster::testing::{ApiServer, Asked, Reply};
+use belay_cluster::testing::{ApiServer, RecordedRequest, Reply};
 use belay_cluster::watch::Health;
 
 /// One busy rule for each source of pod state.
@@ -75,7 +75,7 @@ fn controller(group_version: &str, kind: &str, name: &str, uid: &str) -> Value {
     json!({"apiVersion": group_version, "kind": kind, "name": name, "uid": uid, "controller": true})
 }
 
-fn of_runner() -> Value {
+fn runner_ref() -> Value {
     controller("ci.example/v2", "Runner", "r", "r-1")
 }
 
@@ -108,27 +108,27 @@ fn list(items: &[Value]) -> Reply {
 /// Starts a fake API server that returns these replies, and 404 for any other request.
 async fn api(answers: &[(&'static str, Reply)]) -> ApiServer {
     let answers: BTreeMap<_, _> = answers.iter().cloned().collect();
-    ApiServer::start(move |asked: &Asked| {
-        answers.get(asked.what.as_str()).cloned().unwrap_or(Reply::Status(404, "there is no such thing"))
+    ApiServer::start(move |asked: &RecordedRequest| {
+        answers.get(asked.method_and_path.as_str()).cloned().unwrap_or(Reply::Status(404, "there is no such thing"))
     })
     .await
 }
 
-async fn ruled(api: Option<&ApiServer>) -> Webhook {
-    ruled_with("", api, |_| {}).await
+async fn webhook_with_rules(api: Option<&ApiServer>) -> Webhook {
+    webhook_with_rules_and("", api, |_| {}).await
 }
 
-async fn ruled_with(more: &str, api: Option<&ApiServer>, set_up: impl FnOnce(&mut Handlers)) -> Webhook {
+async fn webhook_with_rules_and(more: &str, api: Option<&ApiServer>, set_up: impl FnOnce(&mut Handlers)) -> Webhook {
     let rules = RULES.replace('\n', "\n    ");
     let config = testing::config(&format!("{more}\nbusyHints:\n  enabled: true\n  rules:\n    {rules}"));
     let live = match api {
         Some(api) => {
             let kinds = [("ci.example", "Runner"), ("ci.example", "Pool"), ("apps", "Set")];
-            Some(LiveReader::new(api.client.clone(), api.resources(&kinds).await).patient())
+            Some(LiveReader::new(api.client.clone(), api.resources(&kinds).await).with_long_timeout())
         }
         None => None,
     };
-    Webhook::with(&config, |handlers| {
+    Webhook::with_setup(&config, |handlers| {
         handlers.live = live;
         set_up(handlers);
     })
@@ -136,7 +136,7 @@ async fn ruled_with(more: &str, api: Option<&ApiServer>, set_up: impl FnOnce(&mu
 
 impl Webhook {
     /// Adds the pod to both its rule's cache and the cache of all pods.
-    fn knows_pod(&self, rule: usize, pod: Value) {
+    fn cache_pod(&self, rule: usize, pod: Value) {
         let index = self.handlers.index.clone();
         let view = project::pod(&serde_json::from_value::<PodSubset>(pod.clone()).unwrap(), false);
         IndexSink(index.clone()).apply(view);
@@ -145,7 +145,7 @@ impl Webhook {
     }
 
     /// Adds an owner or an intermediate owner to the cache.
-    fn knows_owner(&self, owner: Value) {
+    fn cache_owner(&self, owner: Value) {
         let group = owner["apiVersion"].as_str().unwrap().split('/').next().unwrap();
         let kind = belay_decide::view::GroupKind::new(group, owner["kind"].as_str().unwrap());
         let mut sink = OwnerSink { index: self.handlers.index.clone(), kind };
@@ -154,7 +154,7 @@ impl Webhook {
     }
 
     /// Adds a hold for the pod of the recorded eviction to the cache.
-    fn knows_hold(&self, reason: HoldReason, phase: &str) {
+    fn cache_hold(&self, reason: HoldReason, phase: &str) {
         let hold = json!({
             "apiVersion": "belay.dev/v1alpha1", "kind": "EvictionHold",
             "metadata": {"namespace": "default", "name": hold_name(reason, NAME, "p"), "uid": "e"},
@@ -167,12 +167,12 @@ impl Webhook {
     }
 
     /// Adds a pod and its owners to the cache, in a state that this rule treats as idle.
-    fn knows_idle(&self, rule: usize) {
-        let controller = if rule == MEMBER { controller("apps/v1", "Set", "s", "s-1") } else { of_runner() };
-        self.knows_pod(rule, pod("p", &controller, &json!({})));
-        self.knows_owner(runner("r-1", &json!({"phase": "Online"})));
-        self.knows_owner(set());
-        self.knows_owner(pool(false));
+    fn cache_idle_pod(&self, rule: usize) {
+        let controller = if rule == MEMBER { controller("apps/v1", "Set", "s", "s-1") } else { runner_ref() };
+        self.cache_pod(rule, pod("p", &controller, &json!({})));
+        self.cache_owner(runner("r-1", &json!({"phase": "Online"})));
+        self.cache_owner(set());
+        self.cache_owner(pool(false));
     }
 
     /// Posts an eviction review. Returns the decision and reason from the metrics, and the response.
@@ -202,7 +202,7 @@ impl Webhook {
     fn recorded(&mut self) -> Vec<(&'static str, String)> {
         let mut all = Vec::new();
         while let Ok(entry) = self.records.try_recv() {
-            let What::Hold(spec, _) = entry.what else { panic!("{entry:?}") };
+            let Operation::CreateHold(spec, _) = entry.operation else { panic!("{entry:?}") };
             assert_eq!((entry.namespace.as_str(), spec.victim_name.as_str()), ("default", NAME));
             assert_eq!((spec.victim_uid.as_str(), spec.victim_node.as_str()), ("p", "node-1"));
             assert_eq!(spec.evictor, "drainer");

@@ -16,20 +16,20 @@ fn probe(annotations: &Value) -> String {
 }
 
 #[tokio::test]
-async fn a_probe_is_told_which_replica_it_reached() {
-    let webhook = Webhook::of(&testing::config(""));
+async fn probe_response_identifies_the_replica() {
+    let webhook = Webhook::new(&testing::config(""));
     let response = webhook.review(CANARY_PATH, probe(&json!({ ANNOTATION: NONCE }))).await;
     let warnings: Vec<String> = serde_json::from_value(response["warnings"].clone()).unwrap();
-    let reply = Reply { code: 404, warnings, message: String::new(), missing: "pods".into() };
-    assert_eq!(Verdict::of_reply(&reply, NONCE), Verdict::Reached { replica: "belay-webhook-1".into() });
+    let reply = Reply { code: 404, warnings, message: String::new(), missing_resource: "pods".into() };
+    assert_eq!(Verdict::from_reply(&reply, NONCE), Verdict::Reached { replica: "belay-webhook-1".into() });
     assert_eq!(response["allowed"], true);
 }
 
 #[tokio::test]
-async fn whatever_else_comes_there_passes_without_a_word() {
-    let webhook = Webhook::of(&testing::config(""));
-    webhook.fill();
-    webhook.hold();
+async fn other_requests_are_allowed_without_warning() {
+    let webhook = Webhook::new(&testing::config(""));
+    webhook.cache_deployment();
+    webhook.cache_handover_hold();
     let table = [
         ("the eviction of a pod that is held", EVICTION.to_owned()),
         ("no annotations", probe(&Value::Null)),
@@ -49,8 +49,8 @@ async fn whatever_else_comes_there_passes_without_a_word() {
 }
 
 #[tokio::test]
-async fn at_the_path_of_evictions_a_probe_is_an_eviction_in_belays_own_namespace() {
-    let webhook = Webhook::of(&testing::config(""));
+async fn probe_on_eviction_path_is_in_an_excluded_namespace() {
+    let webhook = Webhook::new(&testing::config(""));
     let response = webhook.review(EVICTION_PATH, probe(&json!({ ANNOTATION: NONCE }))).await;
     assert_eq!(response["allowed"], true);
     let metrics = webhook.handlers.metrics.encode().unwrap();

@@ -6,8 +6,8 @@ use super::*;
 
 /// Returns a webhook without busy rules that has the protected Deployment in its cache.
 fn protecting() -> Webhook {
-    let webhook = Webhook::of(&testing::config(""));
-    webhook.fill();
+    let webhook = Webhook::new(&testing::config(""));
+    webhook.cache_deployment();
     webhook
 }
 
@@ -22,7 +22,7 @@ async fn a_recorded_eviction_is_held_and_its_hold_recorded_once() {
         assert!(message.starts_with("belay: holding web-d7f965486-ppzlz: "), "{message}");
     }
     let entry = webhook.records.try_recv().unwrap();
-    let What::Hold(spec, _) = entry.what else { panic!("{entry:?}") };
+    let Operation::CreateHold(spec, _) = entry.operation else { panic!("{entry:?}") };
     assert_eq!(
         (entry.namespace.as_str(), spec.victim_uid.as_str(), spec.evictor.as_str()),
         ("default", "p", "drainer")
@@ -31,7 +31,7 @@ async fn a_recorded_eviction_is_held_and_its_hold_recorded_once() {
 }
 
 #[tokio::test]
-async fn a_recorded_dry_run_passes_with_a_warning_and_leaves_nothing() {
+async fn dry_run_is_allowed_with_warning_and_no_hold() {
     let mut webhook = protecting();
     let named = DRY_RUN.replace("rec-6dbcd878fd-98q5c", "web-d7f965486-ppzlz");
     let response = webhook.review(EVICTION_PATH, named).await;
@@ -41,9 +41,9 @@ async fn a_recorded_dry_run_passes_with_a_warning_and_leaves_nothing() {
 }
 
 /// Returns whether an update of the hold's `status.lastRequestedAt` was queued.
-fn is_noted(webhook: &mut Webhook) -> bool {
+fn is_update_queued(webhook: &mut Webhook) -> bool {
     match webhook.records.try_recv() {
-        Ok(Entry { namespace, what: What::Asked { name, uid, .. } }) => {
+        Ok(Entry { namespace, operation: Operation::SetLastRequestedAt { name, uid, .. } }) => {
             assert_eq!((&*namespace, &*name, &*uid), ("default", "web-d7f965486-ppzlz-p", "e"));
             true
         }
@@ -53,7 +53,7 @@ fn is_noted(webhook: &mut Webhook) -> bool {
 }
 
 #[tokio::test]
-async fn an_eviction_that_is_asked_for_again_is_noted_in_its_hold_also_after_the_release() {
+async fn retry_updates_last_requested_at_even_after_release() {
     let dry_run = DRY_RUN.replace("rec-6dbcd878fd-98q5c", "web-d7f965486-ppzlz");
     let just_now = Clock::start().now().wall;
     let table = [
@@ -65,39 +65,39 @@ async fn an_eviction_that_is_asked_for_again_is_noted_in_its_hold_also_after_the
     ];
     for (name, review, status, noted) in table {
         let mut webhook = protecting();
-        webhook.hold_with(&status);
+        webhook.cache_handover_hold_with(&status);
         webhook.review(EVICTION_PATH, review).await;
-        assert_eq!(is_noted(&mut webhook), noted, "{name}");
+        assert_eq!(is_update_queued(&mut webhook), noted, "{name}");
         webhook.review(EVICTION_PATH, review).await;
-        assert!(!is_noted(&mut webhook), "{name}: at most one update per minute");
+        assert!(!is_update_queued(&mut webhook), "{name}: at most one update per minute");
     }
     let mut webhook = protecting();
-    webhook.hold();
+    webhook.cache_handover_hold();
     let mut other: Value = serde_json::from_str(EVICTION).unwrap();
     other["request"]["object"]["deleteOptions"]["preconditions"] = json!({"uid": "of another pod of that name"});
     webhook.review(EVICTION_PATH, other.to_string()).await;
-    assert!(!is_noted(&mut webhook), "another pod was meant");
+    assert!(!is_update_queued(&mut webhook), "another pod was meant");
 }
 
 #[tokio::test]
-async fn the_last_request_of_a_drain_is_noted_when_its_turn_has_come() {
+async fn last_request_is_flushed_after_the_update_interval() {
     let mut webhook = protecting();
     let now = webhook.handlers.clock.now();
-    webhook.hold_with(&json!({"lastRequestedAt": now.wall - jiff::SignedDuration::from_secs(2)}));
+    webhook.cache_handover_hold_with(&json!({"lastRequestedAt": now.wall - jiff::SignedDuration::from_secs(2)}));
     webhook.review(EVICTION_PATH, EVICTION).await;
     for (seconds, noted) in [(5, false), (60, true)] {
         let uptime = std::time::Duration::from_secs(seconds);
         let later = belay_decide::drain::Moment { wall: now.wall + uptime, uptime };
         webhook.handlers.recorder.flush_retries(&webhook.handlers.index, later);
-        assert_eq!(is_noted(&mut webhook), noted, "after {seconds} s");
+        assert_eq!(is_update_queued(&mut webhook), noted, "after {seconds} s");
     }
 }
 
 #[tokio::test]
-async fn a_standby_entry_holds_and_leaves_the_reason_of_a_release_to_the_first() {
+async fn standby_entry_holds_but_only_first_entry_warns() {
     let webhook = protecting();
     assert_eq!(webhook.review(STANDBY_PATH, EVICTION).await["allowed"], false);
-    webhook.hold();
+    webhook.cache_handover_hold();
     let standby = webhook.review(STANDBY_PATH, EVICTION).await;
     assert!(standby["allowed"] == true && standby["warnings"].is_null(), "{standby}");
     let first = webhook.review(EVICTION_PATH, EVICTION).await;
@@ -115,13 +115,13 @@ fn creation(affinity: Option<Value>) -> Value {
 }
 
 #[tokio::test]
-async fn a_recorded_creation_is_kept_off_its_victims_node_while_a_handover_runs() {
+async fn new_pod_avoids_node_of_held_pod_during_handover() {
     let webhook = protecting();
     let review = creation(None);
     let response = webhook.review(PODS_PATH, review.to_string()).await;
     assert!(response["patch"].is_null(), "without a hold there is nothing to avoid");
 
-    webhook.hold();
+    webhook.cache_handover_hold();
     let response = webhook.review(PODS_PATH, review.to_string()).await;
     let pod = patched(&review, &response);
     let terms = &pod["spec"]["affinity"]["nodeAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"];
@@ -166,9 +166,9 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_patch_always_applies_and_takes_nothing_away(affinity in any_affinity()) {
+    fn affinity_patch_always_applies_and_removes_nothing(affinity in any_affinity()) {
         let webhook = protecting();
-        webhook.hold();
+        webhook.cache_handover_hold();
         let review = creation(Some(affinity.clone()));
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let response = runtime.block_on(webhook.review(PODS_PATH, review.to_string()));

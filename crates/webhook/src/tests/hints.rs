@@ -32,13 +32,13 @@ const RULES: &str = "
 const SAFE: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 const MANAGED: &str = "belay.dev/managed";
 
-fn ruled() -> Webhook {
-    Webhook::of(&testing::config_of_rules(RULES))
+fn webhook_with_rules() -> Webhook {
+    Webhook::new(&testing::config_with_rules(RULES))
 }
 
 impl Webhook {
     /// Caches the recorded pod's ReplicaSet with this `status.busy`.
-    fn set_says(&self, busy: bool) {
+    fn cache_replica_set(&self, busy: bool) {
         let set = json!({
             "apiVersion": "apps/v1", "kind": "ReplicaSet",
             "metadata": {"namespace": "default", "name": "rec-6dbcd878fd", "uid": "78f0a190-87aa-4d62-9c8b-d4a5292d369f"},
@@ -65,7 +65,7 @@ fn creation(bend: impl FnOnce(&mut Value)) -> Value {
 }
 
 /// Returns the recorded pod creation with these labels and annotations. `None` removes the field.
-fn marked(labels: Option<Value>, annotations: Option<Value>) -> Value {
+fn creation_with_metadata(labels: Option<Value>, annotations: Option<Value>) -> Value {
     creation(|request| {
         let meta = request["object"]["metadata"].as_object_mut().unwrap();
         for (field, value) in [("labels", labels), ("annotations", annotations)] {
@@ -78,8 +78,8 @@ fn marked(labels: Option<Value>, annotations: Option<Value>) -> Value {
 }
 
 #[tokio::test]
-async fn a_recorded_creation_gets_the_hints_of_a_pod_that_may_go() {
-    let webhook = ruled();
+async fn new_pod_is_marked_safe_to_evict() {
+    let webhook = webhook_with_rules();
     let review = creation(|_| {});
     assert_eq!(review["request"]["name"], Value::Null, "the API server generates the name");
     let response = webhook.review(BUSY_PATH, review.to_string()).await;
@@ -91,14 +91,14 @@ async fn a_recorded_creation_gets_the_hints_of_a_pod_that_may_go() {
 }
 
 #[tokio::test]
-async fn a_pod_whose_owner_is_busy_already_is_born_with_the_hints_of_a_busy_one() {
-    let webhook = ruled();
-    webhook.set_says(false);
+async fn new_pod_of_busy_owner_gets_busy_hints() {
+    let webhook = webhook_with_rules();
+    webhook.cache_replica_set(false);
     let review = creation(|_| {});
     let response = webhook.review(BUSY_PATH, review.to_string()).await;
     assert_eq!(patched(&review, &response)["metadata"]["annotations"][SAFE], "true");
 
-    webhook.set_says(true);
+    webhook.cache_replica_set(true);
     let before = Clock::wall();
     let response = webhook.review(BUSY_PATH, review.to_string()).await;
     let pod = patched(&review, &response);
@@ -124,12 +124,12 @@ async fn a_pod_whose_owner_is_busy_already_is_born_with_the_hints_of_a_busy_one(
 }
 
 #[tokio::test]
-async fn maps_are_made_where_there_are_none_and_kept_where_there_are() {
-    let webhook = ruled();
+async fn metadata_maps_are_created_or_preserved() {
+    let webhook = webhook_with_rules();
     let given = [None, Some(Value::Null), Some(json!({})), Some(json!({"other.example/a~b": "x", "": ""}))];
     for labels in &given {
         for annotations in &given {
-            let review = marked(labels.clone(), annotations.clone());
+            let review = creation_with_metadata(labels.clone(), annotations.clone());
             let response = webhook.review(BUSY_PATH, review.to_string()).await;
             let pod = patched(&review, &response);
             for (field, given, added) in [("labels", labels, 3), ("annotations", annotations, 6)] {
@@ -143,14 +143,14 @@ async fn maps_are_made_where_there_are_none_and_kept_where_there_are() {
 }
 
 #[tokio::test]
-async fn asked_again_about_a_pod_it_adds_nothing() {
-    let webhook = ruled();
-    webhook.set_says(true);
+async fn reinvocation_adds_nothing() {
+    let webhook = webhook_with_rules();
+    webhook.cache_replica_set(true);
     let mut review = creation(|_| {});
     let response = webhook.review(BUSY_PATH, review.to_string()).await;
     review["request"]["object"] = patched(&review, &response);
     for busy in [true, false] {
-        webhook.set_says(busy);
+        webhook.cache_replica_set(busy);
         let again = webhook.review(BUSY_PATH, review.to_string()).await;
         assert!(again["patch"].is_null(), "{again}");
     }
@@ -158,10 +158,10 @@ async fn asked_again_about_a_pod_it_adds_nothing() {
 }
 
 #[tokio::test]
-async fn what_the_template_says_stays_and_is_not_managed() {
-    let webhook = ruled();
+async fn template_values_are_preserved_and_not_managed() {
+    let webhook = webhook_with_rules();
     let own = json!({SAFE: "false", "karpenter.sh/do-not-disrupt": "false"});
-    let review = marked(Some(json!({"belay.dev/busy": "maybe"})), Some(own.clone()));
+    let review = creation_with_metadata(Some(json!({"belay.dev/busy": "maybe"})), Some(own.clone()));
     let response = webhook.review(BUSY_PATH, review.to_string()).await;
     let pod = patched(&review, &response);
     let annotations = &pod["metadata"]["annotations"];
@@ -180,17 +180,17 @@ async fn what_the_template_says_stays_and_is_not_managed() {
     ];
     assert_eq!(names, expected);
 
-    let all = marked(Some(json!({"app": "sleeping"})), Some(json!({SAFE: "false"})));
+    let all = creation_with_metadata(Some(json!({"app": "sleeping"})), Some(json!({SAFE: "false"})));
     let response = webhook.review(BUSY_PATH, all.to_string()).await;
     assert!(response["patch"].is_null(), "with nothing to add there is nothing to record: {response}");
     assert_eq!(webhook.stamped(), "1");
 }
 
 #[tokio::test]
-async fn pods_that_are_not_to_be_touched_pass_as_they_are() {
-    let labelled = |labels: Value| marked(Some(labels), None);
+async fn ineligible_pods_are_allowed_unchanged() {
+    let labelled = |labels: Value| creation_with_metadata(Some(labels), None);
     let in_namespace = |namespace: &str| creation(|request| request["namespace"] = json!(namespace));
-    let annotated = |key: &str| marked(Some(json!({"app": "rec"})), Some(json!({key: "{}"})));
+    let annotated = |key: &str| creation_with_metadata(Some(json!({"app": "rec"})), Some(json!({key: "{}"})));
     let table = [
         ("one that no rule selects", labelled(json!({"app": "web"}))),
         ("one in a namespace that its rule is not for", in_namespace("other")),
@@ -210,13 +210,13 @@ async fn pods_that_are_not_to_be_touched_pass_as_they_are() {
         "evictionHold: {{excludedNamespaces: [ours]}}\nbusyHints:\n  enabled: true\n  rules:\n    {}",
         RULES.replace('\n', "\n    ")
     );
-    let webhook = Webhook::of(&testing::config(&config));
+    let webhook = Webhook::new(&testing::config(&config));
     for (name, review) in table {
         let response = webhook.review(BUSY_PATH, review.to_string()).await;
         assert_eq!((&response["allowed"], &response["patch"]), (&json!(true), &Value::Null), "{name}");
     }
     assert_eq!(webhook.stamped(), "0");
-    let off = Webhook::of(&testing::config(""));
+    let off = Webhook::new(&testing::config(""));
     assert!(off.review(BUSY_PATH, CREATION).await["patch"].is_null(), "without rules");
     let named_inside = creation(|request| drop(request.as_object_mut().unwrap().remove("namespace")));
     let response = webhook.review(BUSY_PATH, named_inside.to_string()).await;
@@ -225,7 +225,7 @@ async fn pods_that_are_not_to_be_touched_pass_as_they_are() {
 
 #[tokio::test]
 async fn a_dry_run_gets_its_hints_and_is_not_counted() {
-    let webhook = ruled();
+    let webhook = webhook_with_rules();
     let review = creation(|request| request["dryRun"] = json!(true));
     let response = webhook.review(BUSY_PATH, review.to_string()).await;
     assert_eq!(patched(&review, &response)["metadata"]["annotations"][SAFE], "true");
@@ -233,10 +233,12 @@ async fn a_dry_run_gets_its_hints_and_is_not_counted() {
 }
 
 #[tokio::test]
-async fn a_pod_whose_annotations_have_no_room_passes_as_it_is() {
-    let webhook = ruled();
+async fn pod_at_annotation_size_limit_is_allowed_unchanged() {
+    let webhook = webhook_with_rules();
     // The API server allows 256 KiB of annotations in total, including keys.
-    let filled = |bytes: usize| marked(Some(json!({"app": "sleeping"})), Some(json!({"a": "x".repeat(bytes - 1)})));
+    let filled = |bytes: usize| {
+        creation_with_metadata(Some(json!({"app": "sleeping"})), Some(json!({"a": "x".repeat(bytes - 1)})))
+    };
     for (name, bytes, is_stamped) in
         [("half", 128 << 10, true), ("nearly all of it", (256 << 10) - 100, false), ("all of it", 256 << 10, false)]
     {
@@ -320,8 +322,8 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn whatever_the_pod_is_it_passes_and_only_absent_keys_are_added(object in any_object(), in_default in any::<bool>()) {
-        let webhook = ruled();
+    fn any_pod_is_allowed_and_only_missing_keys_are_added(object in any_object(), in_default in any::<bool>()) {
+        let webhook = webhook_with_rules();
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let review = json!({"apiVersion": "admission.k8s.io/v1", "request": {
             "uid": "u", "namespace": if in_default { json!("default") } else { Value::Null }, "object": object}});

@@ -4,7 +4,7 @@ use belay_decide::lifecycle::{self, PRIORITY, RESPONDER};
 use proptest::prelude::*;
 
 use super::*;
-use belay_cluster::watch::discovery::Served;
+use belay_cluster::watch::discovery::ServedKind;
 
 /// A busy rule that selects the recorded pod.
 const RULES: &str = "
@@ -15,27 +15,27 @@ const RULES: &str = "
 
 /// Returns a webhook that has the protected Deployment `web` in its cache.
 fn protecting(more: &str) -> Webhook {
-    let webhook = Webhook::of(&testing::config(more));
-    webhook.fill();
-    webhook.serve();
+    let webhook = Webhook::new(&testing::config(more));
+    webhook.cache_deployment();
+    webhook.enable_lifecycle_api();
     webhook
 }
 
-fn governing() -> Webhook {
-    let webhook = Webhook::of(&testing::config_of_rules(RULES));
-    webhook.serve();
+fn webhook_with_rule() -> Webhook {
+    let webhook = Webhook::new(&testing::config_with_rules(RULES));
+    webhook.enable_lifecycle_api();
     webhook
 }
 
 impl Webhook {
     /// Marks the lifecycle API's Evictions as served.
-    fn serve(&self) {
-        let served = Served::of(&lifecycle::eviction(), lifecycle::VERSION, "evictions");
+    fn enable_lifecycle_api(&self) {
+        let served = ServedKind::new(&lifecycle::eviction(), lifecycle::VERSION, "evictions");
         self.handlers.resources.set(&lifecycle::eviction(), Some(served));
     }
 
     /// Returns the number of pods that got the responder entry.
-    fn given(&self) -> String {
+    fn responders_added(&self) -> String {
         let text = self.handlers.metrics.encode().unwrap();
         let line = text.lines().find_map(|line| line.strip_prefix("belay_pods_given_responder_total "));
         line.expect("counted from the start").to_owned()
@@ -50,7 +50,7 @@ impl Webhook {
 }
 
 /// Returns the recorded pod creation for a pod of `web`, with its request modified by the closure.
-fn of_web(bend: impl FnOnce(&mut Value)) -> Value {
+fn web_pod_creation(bend: impl FnOnce(&mut Value)) -> Value {
     let mut review: Value = serde_json::from_str(&CREATION.replace("rec-6dbcd878fd", "web-6dbcd878fd")).unwrap();
     bend(&mut review["request"]);
     review
@@ -61,27 +61,27 @@ fn entry() -> Value {
 }
 
 #[tokio::test]
-async fn a_pod_of_a_protected_deployment_names_belay_as_a_responder() {
+async fn protected_pod_gets_responder_entry() {
     let webhook = protecting("");
-    let review = of_web(|_| {});
+    let review = web_pod_creation(|_| {});
     let mut expected = review["request"]["object"].clone();
     expected["spec"]["evictionResponders"] = json!([entry()]);
     assert_eq!(webhook.created(PODS_PATH, &review).await, expected, "and nothing else");
-    assert_eq!(webhook.given(), "1");
+    assert_eq!(webhook.responders_added(), "1");
 
-    let dry = of_web(|request| request["dryRun"] = json!(true));
+    let dry = web_pod_creation(|request| request["dryRun"] = json!(true));
     assert_eq!(webhook.created(PODS_PATH, &dry).await, expected, "a dry run shows what would be");
-    assert_eq!(webhook.given(), "1");
+    assert_eq!(webhook.responders_added(), "1");
 
-    webhook.hold();
+    webhook.cache_handover_hold();
     let steered = webhook.created(PODS_PATH, &review).await;
     assert_eq!(steered["spec"]["evictionResponders"], json!([entry()]));
     assert!(steered["spec"]["affinity"]["nodeAffinity"].is_object(), "both: {steered}");
 }
 
 #[tokio::test]
-async fn a_pod_that_a_busy_rule_governs_names_belay_as_a_responder_once() {
-    let webhook = governing();
+async fn pod_selected_by_rule_gets_responder_entry_once() {
+    let webhook = webhook_with_rule();
     let review: Value = serde_json::from_str(CREATION).unwrap();
     let created = webhook.created(BUSY_PATH, &review).await;
     assert_eq!(created["spec"]["evictionResponders"], json!([entry()]));
@@ -89,11 +89,11 @@ async fn a_pod_that_a_busy_rule_governs_names_belay_as_a_responder_once() {
     let mut again = review.clone();
     again["request"]["object"] = created.clone();
     assert_eq!(webhook.created(BUSY_PATH, &again).await, created, "asked again");
-    assert_eq!(webhook.given(), "1");
+    assert_eq!(webhook.responders_added(), "1");
 }
 
 #[tokio::test]
-async fn no_other_pod_names_anybody() {
+async fn other_pods_get_no_responder_entry() {
     let mirror = |request: &mut Value| {
         request["object"]["metadata"]["annotations"] = json!({"kubernetes.io/config.mirror": "x"});
     };
@@ -103,14 +103,18 @@ async fn no_other_pod_names_anybody() {
     let elsewhere = |request: &mut Value| request["namespace"] = json!("other");
     let excluded = "evictionHold: {excludedNamespaces: [default]}\n";
     let table: [(&str, &str, Value); 8] = [
-        ("a mirror pod", "", of_web(mirror)),
-        ("a pod of a PodGroup", "", of_web(grouped)),
-        ("a pod that names ten others", "", of_web(full)),
-        ("a pod of a Deployment of another namespace", "", of_web(elsewhere)),
+        ("a mirror pod", "", web_pod_creation(mirror)),
+        ("a pod of a PodGroup", "", web_pod_creation(grouped)),
+        ("a pod that names ten others", "", web_pod_creation(full)),
+        ("a pod of a Deployment of another namespace", "", web_pod_creation(elsewhere)),
         ("a pod of another Deployment", "", serde_json::from_str(CREATION).unwrap()),
-        ("a pod of no Deployment", "", of_web(|request| request["object"]["metadata"]["ownerReferences"] = json!([]))),
-        ("in an excluded namespace", excluded, of_web(|_| {})),
-        ("with the hold off", "evictionHold: {enabled: false}\n", of_web(|_| {})),
+        (
+            "a pod of no Deployment",
+            "",
+            web_pod_creation(|request| request["object"]["metadata"]["ownerReferences"] = json!([])),
+        ),
+        ("in an excluded namespace", excluded, web_pod_creation(|_| {})),
+        ("with the hold off", "evictionHold: {enabled: false}\n", web_pod_creation(|_| {})),
     ];
     for (name, config, review) in table {
         let created = protecting(config).created(PODS_PATH, &review).await;
@@ -118,7 +122,7 @@ async fn no_other_pod_names_anybody() {
     }
     let unserved = protecting("");
     unserved.handlers.resources.set(&lifecycle::eviction(), None);
-    let review = of_web(|_| {});
+    let review = web_pod_creation(|_| {});
     assert_eq!(unserved.created(PODS_PATH, &review).await, review["request"]["object"], "the API is not served");
     let table = [
         (
@@ -137,7 +141,7 @@ async fn no_other_pod_names_anybody() {
         ),
     ];
     for (name, review) in table {
-        let created = governing().created(BUSY_PATH, &review.unwrap()).await;
+        let created = webhook_with_rule().created(BUSY_PATH, &review.unwrap()).await;
         assert!(created["spec"]["evictionResponders"].is_null(), "{name}");
     }
 }
@@ -164,9 +168,9 @@ proptest! {
     #[test]
     fn a_patch_always_applies_and_only_adds_one_entry(responders in any_responders(), by_rule in any::<bool>()) {
         let (webhook, path, mut review) = if by_rule {
-            (governing(), BUSY_PATH, serde_json::from_str(CREATION).unwrap())
+            (webhook_with_rule(), BUSY_PATH, serde_json::from_str(CREATION).unwrap())
         } else {
-            (protecting(""), PODS_PATH, of_web(|_| {}))
+            (protecting(""), PODS_PATH, web_pod_creation(|_| {}))
         };
         review["request"]["object"]["spec"]["evictionResponders"] = responders.clone();
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();

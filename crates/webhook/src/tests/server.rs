@@ -20,14 +20,14 @@ include!("../../../webhook-server/src/tests/stage.rs");
 
 /// Starts the webhook as the binary serves it. Its cache has the pod of the recorded eviction, which it will hold.
 async fn start_webhook(options: Options) -> Running {
-    let webhook = Webhook::of(&testing::config(""));
-    webhook.fill();
+    let webhook = Webhook::new(&testing::config(""));
+    webhook.cache_deployment();
     let router = webhook::router(Arc::clone(&webhook.handlers));
-    start_with(router, options, |server| server.fallback(webhook::unserved)).await
+    start_with(router, options, |server| server.fallback(webhook::fail_open)).await
 }
 
 /// Asserts that the webhook works, by checking that it holds the recorded eviction.
-async fn is_held(client: &mut Client) {
+async fn assert_held(client: &mut Client) {
     let got = client.post(webhook::EVICTION_PATH, EVICTION).await.unwrap();
     let answer: serde_json::Value = serde_json::from_str(&got.text).unwrap();
     assert_eq!((got.status, &answer["response"]["status"]["code"]), (StatusCode::OK, &429.into()), "{answer}");

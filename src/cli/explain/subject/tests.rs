@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn every_spelling_of_kubectls_names_the_type() {
+fn kubectl_type_names_are_accepted() {
     let table: [(&[&str], Kind); 3] = [
         (&["pod", "pods", "po", "Pod", "PODS"], Kind::Pod),
         (&["node", "nodes", "no", "Node"], Kind::Node),
@@ -31,7 +31,7 @@ fn every_spelling_of_kubectls_names_the_type() {
 }
 
 #[test]
-fn a_name_may_stand_behind_the_type_or_after_it_with_its_namespace_or_without() {
+fn name_and_namespace_are_parsed_in_every_form() {
     let table = [
         ("pod", Some("w"), None, Ok((None, "w"))),
         ("pod/w", None, None, Ok((None, "w"))),
@@ -49,7 +49,7 @@ fn a_name_may_stand_behind_the_type_or_after_it_with_its_namespace_or_without() 
     ];
     for (subject, name, namespace, expected) in table {
         let parsed = Subject::parse(subject).unwrap();
-        match (parsed.named(name, namespace), expected) {
+        match (parsed.resolve(name, namespace), expected) {
             (Ok(object), Ok((namespace, name))) => {
                 assert_eq!(object, Object { namespace, name }, "{subject} {name}");
             }

@@ -22,7 +22,7 @@ fn user_names(users: &[User]) -> String {
 fn table_is_up_to_date() {
     let mut rows = Vec::new();
     for client in known() {
-        let (timeout, after_denial) = (cell(&client.patience()), cell(client.when_refused));
+        let (timeout, after_denial) = (cell(&client.describe_timeout()), cell(client.when_denied));
         rows.push(format!("| {} | {timeout} | {after_denial} | {} |", client.name, user_names(client.users)));
     }
     let clients = table(&["Eviction client", "Timeout for one pod", "After a denial", "Recognized as"], &rows);

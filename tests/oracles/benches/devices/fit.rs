@@ -64,7 +64,7 @@ fn cluster(workloads: usize) -> Builder {
     let mut builder = Builder::default();
     let mut take = |object: Value| {
         let kind = Kind::ALL.iter().find(|kind| object["kind"] == kind.name()).expect("a supported kind");
-        builder.take(kind.deserialize(object).expect("an object of its kind"));
+        builder.add_object(kind.deserialize(object).expect("an object of its kind"));
     };
     take(json!({"kind": "DeviceClass", "metadata": {"name": "gpu"}}));
     take(json!({"kind": "DaemonSet", "metadata": {"name": "monitor", "namespace": "ml"},

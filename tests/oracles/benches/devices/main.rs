@@ -100,10 +100,13 @@ fn cluster(device: fn(usize, usize) -> Value, claims: &[Value], pods: usize, sea
 /// Returns the pods per second of Belay and of upstream. Belay's time includes building the inventory and compiling the
 /// selectors.
 fn rates(kubernetes: &mut Kubernetes, question: &Value) -> (f64, f64) {
-    let case = Case::of(question);
+    let case = Case::from_json(question);
     // The first run fills upstream's selector cache.
     let (placements, first) = kubernetes.place(question);
-    assert!(case.place().iter().zip(&placements).all(|(ours, theirs)| ours.is_like(theirs)), "allocations differ");
+    assert!(
+        case.place().iter().zip(&placements).all(|(ours, theirs)| ours.is_equivalent(theirs)),
+        "allocations differ"
+    );
     let theirs = kubernetes.place(question).1.min(first);
     let ours = time(|| {
         let mut belay = case.prepare();
@@ -121,12 +124,13 @@ fn evaluations(kubernetes: &mut Kubernetes) -> (f64, f64) {
     let spec = serde_json::from_value(claim["spec"].clone()).expect("a claim");
     let devices: Vec<_> = (0..5_000 * GPUS).map(|index| gpu(index, index)).collect();
     let slice = json!({"driver": DRIVER, "devices": devices});
-    let case =
-        Case::of(&json!({"classes": [{"metadata": {"name": "gpu"}}], "slices": [{"metadata": {}, "spec": slice}]}));
+    let case = Case::from_json(
+        &json!({"classes": [{"metadata": {"name": "gpu"}}], "slices": [{"metadata": {}, "spec": slice}]}),
+    );
     let (mut seconds, mut evaluations) = (0.0, 0);
     while seconds < SECONDS {
         let mut belay = case.prepare();
-        let spec = belay.catalog.claim(&spec);
+        let spec = belay.catalog.intern_claim(&spec);
         let began = processor_time();
         black_box(belay.inventory.selected(&belay.catalog, spec));
         seconds += processor_time() - began;
@@ -136,9 +140,9 @@ fn evaluations(kubernetes: &mut Kubernetes) -> (f64, f64) {
 }
 
 /// Returns the time to reject a full node, in nanoseconds.
-fn refusal(question: &Value) -> f64 {
+fn rejection_nanos(question: &Value) -> f64 {
     const ROUNDS: usize = 1000;
-    let case = Case::of(question);
+    let case = Case::from_json(question);
     let mut belay = case.prepare();
     assert!(case.pods.iter().all(|pod| belay.place(pod).is_ok()));
     let claims = belay.specs(&case.pods[0]);
@@ -177,7 +181,7 @@ fn main() {
         let what = format!("allocate devices, {what}: {ours:.0} pods per second; kube-scheduler: {theirs:.0}");
         table.at_least(&what, ours / theirs, *least, "times as fast");
     }
-    table.note("time to reject a node with no free devices", format!("{:.0} ns", refusal(&cases[0].2)));
+    table.note("time to reject a node with no free devices", format!("{:.0} ns", rejection_nanos(&cases[0].2)));
     let (ours, theirs) = evaluations(&mut kubernetes);
     let what = format!("uncached evaluations of a three-term device selector; Kubernetes: {theirs:.0} per second");
     table.note(&what, format!("{ours:.0} per second"));

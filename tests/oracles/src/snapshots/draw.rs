@@ -1,6 +1,6 @@
 //! Helpers that select the objects to which a feature applies.
 
-use belay_testing::chance::Chance;
+use belay_testing::chance::SeededRng;
 use serde_json::{Value, json};
 
 use super::Snapshot;
@@ -9,29 +9,29 @@ use super::objects::name;
 impl Snapshot {
     /// Returns the names of all objects of a kind.
     pub fn names(&self, kind: &str) -> Vec<String> {
-        self.of(kind).map(|object| name(object).to_owned()).collect()
+        self.of_kind(kind).map(|object| name(object).to_owned()).collect()
     }
 
     /// Returns the name of a random object of a kind.
-    pub(super) fn some(&self, kind: &str, chance: &mut Chance) -> String {
+    pub(super) fn random_name(&self, kind: &str, chance: &mut SeededRng) -> String {
         let names = self.names(kind);
         names[chance.below(names.len())].clone()
     }
 
     /// Returns the object with this kind and name.
-    pub fn the(&mut self, kind: &str, wanted: &str) -> &mut Value {
-        self.of_mut(kind).find(|object| name(object) == wanted).expect("the object exists")
+    pub fn object_mut(&mut self, kind: &str, wanted: &str) -> &mut Value {
+        self.of_kind_mut(kind).find(|object| name(object) == wanted).expect("the object exists")
     }
 
     /// Returns the `app` label of a random pod, so Deployments with more pods are more likely.
-    pub(super) fn some_app(&self, chance: &mut Chance) -> String {
-        let apps: Vec<&str> = self.of("Pod").filter_map(|pod| pod["metadata"]["labels"]["app"].as_str()).collect();
-        if apps.is_empty() { "none".to_owned() } else { chance.of(&apps).to_owned() }
+    pub(super) fn random_app(&self, chance: &mut SeededRng) -> String {
+        let apps: Vec<&str> = self.of_kind("Pod").filter_map(|pod| pod["metadata"]["labels"]["app"].as_str()).collect();
+        if apps.is_empty() { "none".to_owned() } else { chance.choose(&apps).to_owned() }
     }
 
     /// Returns the pods with this `app` label.
     pub(super) fn pods_of(&mut self, app: &str) -> impl Iterator<Item = &mut Value> {
-        self.of_mut("Pod").filter(move |pod| pod["metadata"]["labels"]["app"] == *app)
+        self.of_kind_mut("Pod").filter(move |pod| pod["metadata"]["labels"]["app"] == *app)
     }
 
     /// Sets a label on a Node and its NodeClaim.

@@ -1,6 +1,6 @@
 //! Features that change nodes.
 
-use belay_testing::chance::Chance;
+use belay_testing::chance::SeededRng;
 use serde_json::{Value, json};
 
 use super::Snapshot;
@@ -9,12 +9,12 @@ use super::objects::{EARLIER, HOSTNAME, INSTANCE_TYPE, NODE_POOL, ZONE, metadata
 
 /// Returns a node's NodeClaim.
 fn claim<'a>(snapshot: &'a mut Snapshot, node: &str) -> &'a mut Value {
-    snapshot.of_mut("NodeClaim").find(|claim| claim["status"]["nodeName"] == *node).expect("each node has one")
+    snapshot.of_kind_mut("NodeClaim").find(|claim| claim["status"]["nodeName"] == *node).expect("each node has one")
 }
 
 /// Makes a node uninitialized, as if it had just started.
-pub(super) fn uninitialized(snapshot: &mut Snapshot, chance: &mut Chance) {
-    let node = snapshot.some("Node", chance);
+pub(super) fn uninitialized(snapshot: &mut Snapshot, chance: &mut SeededRng) {
+    let node = snapshot.random_name("Node", chance);
     for object in &mut snapshot.objects {
         if object["metadata"]["labels"]["kubernetes.io/hostname"] == *node {
             object["metadata"]["labels"].as_object_mut().expect("labels").remove("karpenter.sh/initialized");
@@ -28,32 +28,32 @@ pub(super) fn uninitialized(snapshot: &mut Snapshot, chance: &mut Chance) {
             condition["status"] = "Unknown".into();
         }
     }
-    push(&mut snapshot.the("Node", &node)["spec"]["taints"], startup);
+    push(&mut snapshot.object_mut("Node", &node)["spec"]["taints"], startup);
 }
 
 /// Marks a node as being removed: Karpenter is deleting its NodeClaim and has tainted it.
-pub(super) fn deleting(snapshot: &mut Snapshot, chance: &mut Chance) {
-    let node = snapshot.some("Node", chance);
+pub(super) fn deleting(snapshot: &mut Snapshot, chance: &mut SeededRng) {
+    let node = snapshot.random_name("Node", chance);
     let claim = claim(snapshot, &node);
     claim["metadata"]["deletionTimestamp"] = "2026-12-24T11:59:00Z".into();
     claim["metadata"]["finalizers"] = json!(["karpenter.sh/termination"]);
     let taint = json!({"key": "karpenter.sh/disrupted", "effect": "NoSchedule"});
-    push(&mut snapshot.the("Node", &node)["spec"]["taints"], taint);
+    push(&mut snapshot.object_mut("Node", &node)["spec"]["taints"], taint);
 }
 
 /// Pins one node's pods to it with a node selector, taints or cordons, and prevents new nodes.
-pub(super) fn lonely(snapshot: &mut Snapshot, chance: &mut Chance) {
+pub(super) fn pinned_pods(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     super::pools::full(snapshot, chance);
-    let home = snapshot.some("Node", chance);
+    let home = snapshot.random_name("Node", chance);
     let how = chance.below(3);
     if how == 0 {
-        let hostname = snapshot.the("Node", &home)["metadata"]["labels"][HOSTNAME].clone();
-        for pod in snapshot.of_mut("Pod").filter(|pod| pod["spec"]["nodeName"] == *home) {
+        let hostname = snapshot.object_mut("Node", &home)["metadata"]["labels"][HOSTNAME].clone();
+        for pod in snapshot.of_kind_mut("Pod").filter(|pod| pod["spec"]["nodeName"] == *home) {
             pod["spec"]["nodeSelector"][HOSTNAME] = hostname.clone();
         }
         return;
     }
-    for node in snapshot.of_mut("Node").filter(|node| name(node) != home) {
+    for node in snapshot.of_kind_mut("Node").filter(|node| name(node) != home) {
         if how == 1 {
             push(&mut node["spec"]["taints"], json!({"key": "being-repaired", "effect": "NoSchedule"}));
         } else if node["spec"]["unschedulable"] != true {
@@ -67,10 +67,10 @@ pub(super) fn lonely(snapshot: &mut Snapshot, chance: &mut Chance) {
 }
 
 /// Cordons some nodes.
-pub(super) fn cordoned(snapshot: &mut Snapshot, chance: &mut Chance) {
+pub(super) fn cordoned(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     for _ in 0..=chance.below(2) {
-        let node = snapshot.some("Node", chance);
-        let spec = &mut snapshot.the("Node", &node)["spec"];
+        let node = snapshot.random_name("Node", chance);
+        let spec = &mut snapshot.object_mut("Node", &node)["spec"];
         if spec["unschedulable"] != true {
             spec["unschedulable"] = true.into();
             // The node lifecycle controller adds it.
@@ -80,9 +80,9 @@ pub(super) fn cordoned(snapshot: &mut Snapshot, chance: &mut Chance) {
 }
 
 /// Makes a node unreachable.
-pub(super) fn not_ready(snapshot: &mut Snapshot, chance: &mut Chance) {
-    let node = snapshot.some("Node", chance);
-    let node = snapshot.the("Node", &node);
+pub(super) fn not_ready(snapshot: &mut Snapshot, chance: &mut SeededRng) {
+    let node = snapshot.random_name("Node", chance);
+    let node = snapshot.object_mut("Node", &node);
     node["status"]["conditions"][0]["status"] = "Unknown".into();
     for effect in ["NoSchedule", "NoExecute"] {
         push(
@@ -93,15 +93,15 @@ pub(super) fn not_ready(snapshot: &mut Snapshot, chance: &mut Chance) {
 }
 
 /// Nominates a node for a pending pod. The nomination is either recent or just expired.
-pub(super) fn nominated(snapshot: &mut Snapshot, chance: &mut Chance) {
-    let node = snapshot.some("Node", chance);
+pub(super) fn nominated(snapshot: &mut Snapshot, chance: &mut SeededRng) {
+    let node = snapshot.random_name("Node", chance);
     let waiting = snapshot.add_pod("meant", 0, "", 100);
     waiting["spec"].as_object_mut().expect("a spec").remove("nodeName");
     waiting["status"] = json!({"phase": "Pending", "conditions": [
         {"type": "PodScheduled", "status": "False", "reason": "Unschedulable"},
     ]});
     let pod = waiting["metadata"].clone();
-    let at = chance.of(&["2026-12-24T11:59:59Z", "2026-12-24T11:59:41Z", "2026-12-24T11:59:39Z"]);
+    let at = chance.choose(&["2026-12-24T11:59:59Z", "2026-12-24T11:59:41Z", "2026-12-24T11:59:39Z"]);
     snapshot.add(json!({
         "apiVersion": "v1",
         "kind": "Event",
@@ -118,15 +118,15 @@ pub(super) fn nominated(snapshot: &mut Snapshot, chance: &mut Chance) {
 }
 
 /// Turns some nodes into nodes that Karpenter does not manage. Some of those belong to a node group.
-pub(super) fn foreign(snapshot: &mut Snapshot, chance: &mut Chance) {
+pub(super) fn foreign(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     for _ in 0..=chance.below(3) {
-        if snapshot.of("NodeClaim").count() < 3 {
+        if snapshot.of_kind("NodeClaim").count() < 3 {
             return;
         }
-        let claim = snapshot.some("NodeClaim", chance);
-        let node = snapshot.the("NodeClaim", &claim)["status"]["nodeName"].as_str().expect("a name").to_owned();
+        let claim = snapshot.random_name("NodeClaim", chance);
+        let node = snapshot.object_mut("NodeClaim", &claim)["status"]["nodeName"].as_str().expect("a name").to_owned();
         snapshot.objects.retain(|object| object["kind"] != "NodeClaim" || name(object) != claim);
-        let node = snapshot.the("Node", &node);
+        let node = snapshot.object_mut("Node", &node);
         let labels = node["metadata"]["labels"].as_object_mut().expect("labels");
         labels.retain(|key, _| !key.starts_with("karpenter.sh/"));
         if chance.one_in(2) {
@@ -141,17 +141,17 @@ pub(super) fn foreign(snapshot: &mut Snapshot, chance: &mut Chance) {
 }
 
 /// Annotates some nodes with do-not-disrupt.
-pub(super) fn do_not_disrupt(snapshot: &mut Snapshot, chance: &mut Chance) {
+pub(super) fn do_not_disrupt(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     for _ in 0..=chance.below(3) {
-        let node = snapshot.some("Node", chance);
-        let value = chance.of(&["true", "true", "true", "false"]);
-        snapshot.the("Node", &node)["metadata"]["annotations"]["karpenter.sh/do-not-disrupt"] = value.into();
+        let node = snapshot.random_name("Node", chance);
+        let value = chance.choose(&["true", "true", "true", "false"]);
+        snapshot.object_mut("Node", &node)["metadata"]["annotations"]["karpenter.sh/do-not-disrupt"] = value.into();
     }
 }
 
 /// Gives a node an unknown instance type, a deleted NodePool, or no zone.
-pub(super) fn unknown(snapshot: &mut Snapshot, chance: &mut Chance) {
-    let node = snapshot.some("Node", chance);
+pub(super) fn unknown(snapshot: &mut Snapshot, chance: &mut SeededRng) {
+    let node = snapshot.random_name("Node", chance);
     match chance.below(3) {
         0 => snapshot.label(&node, INSTANCE_TYPE, "x.4"),
         1 => snapshot.label(&node, NODE_POOL, "gone"),

@@ -1,6 +1,6 @@
 //! Clusters without any feature: NodePools, nodes and Deployments, with spare capacity.
 
-use belay_testing::chance::Chance;
+use belay_testing::chance::SeededRng;
 use serde_json::Value;
 
 use super::Snapshot;
@@ -61,7 +61,7 @@ impl Snapshot {
     pub fn new_node(&self, name: &str, pool: &str, types: &[String], zones: &[String]) -> Option<Value> {
         let machine = machines().into_iter().find(|machine| Some(&machine.name) == types.first())?;
         let [mut node, _] = objects::node(name, pool, &machine, zones.first()?);
-        let template = &self.of("NodePool").find(|one| objects::name(one) == pool)?["spec"]["template"];
+        let template = &self.of_kind("NodePool").find(|one| objects::name(one) == pool)?["spec"]["template"];
         node["spec"]["taints"] = template["spec"]["taints"].clone();
         for (key, value) in template["metadata"]["labels"].as_object().into_iter().flatten() {
             node["metadata"]["labels"][key] = value.clone();
@@ -76,7 +76,7 @@ impl Snapshot {
 }
 
 /// A node's remaining capacity during generation. A tenth is reserved, for example for DaemonSet pods.
-struct Room {
+struct FreeCapacity {
     node: String,
     /// Millicores.
     cpu: usize,
@@ -85,31 +85,31 @@ struct Room {
 }
 
 /// Generates a cluster of 3 to 30 nodes in 1 to 4 NodePools. Many nodes are underutilized.
-pub(super) fn cluster(chance: &mut Chance) -> Snapshot {
+pub(super) fn cluster(chance: &mut SeededRng) -> Snapshot {
     let machines = machines();
     let mut snapshot = Snapshot::empty();
-    let pools = chance.of(&[1, 1, 2, 2, 3, 4]);
+    let pools = chance.choose(&[1, 1, 2, 2, 3, 4]);
     let names: Vec<String> = ["general", "batch", "memory", "web"][..pools].iter().map(|&name| name.into()).collect();
     for name in &names {
         snapshot.add_pool(name);
     }
-    let most = chance.of(&[10, 10, 30]);
+    let most = chance.choose(&[10, 10, 30]);
     let nodes = 3 + chance.below(most - 2);
     // Real clusters use only a few instance types.
     let common: Vec<&Machine> = (0..3).map(|_| &machines[chance.below(machines.len())]).collect();
     let mut rooms = Vec::new();
     for number in 0..nodes {
-        let (node, pool, zone) = (format!("node-{number:02}"), &names[chance.below(pools)], chance.of(&ZONES));
+        let (node, pool, zone) = (format!("node-{number:02}"), &names[chance.below(pools)], chance.choose(&ZONES));
         let machine = common[chance.below(common.len())];
         snapshot.objects.extend(objects::node(&node, pool, machine, zone));
-        rooms.push(Room { node, cpu: machine.cpu * 900, memory: machine.memory * 920 });
+        rooms.push(FreeCapacity { node, cpu: machine.cpu * 900, memory: machine.memory * 920 });
     }
     let whole: usize = rooms.iter().map(|room| room.cpu).sum();
     // Pods that do not fit are skipped, so filling a cluster needs a demand above 100%.
-    let mut wanted = whole * chance.of(&[30, 60, 90, 120, 160, 250]) / 100;
+    let mut wanted = whole * chance.choose(&[30, 60, 90, 120, 160, 250]) / 100;
     for app in 0.. {
-        let cpu = chance.of(&[50, 100, 250, 250, 500, 500, 1_000, 1_500, 3_000]);
-        let memory = cpu * chance.of(&[1, 2, 4]) + chance.below(64);
+        let cpu = chance.choose(&[50, 100, 250, 250, 500, 500, 1_000, 1_500, 3_000]);
+        let memory = cpu * chance.choose(&[1, 2, 4]) + chance.below(64);
         let replicas = 1 + chance.below(6);
         for number in 0..replicas {
             let at = chance.below(rooms.len());
@@ -130,7 +130,7 @@ pub(super) fn cluster(chance: &mut Chance) -> Snapshot {
 
 /// Generates a uniform cluster for benchmarks. Its nodes are about half full.
 pub fn grid(nodes: usize, pods_per_node: usize, pools: usize) -> Snapshot {
-    let chance = &mut Chance::of_seed(1);
+    let chance = &mut SeededRng::from_seed(1);
     let machines = machines();
     let mut snapshot = Snapshot::empty();
     let names: Vec<String> = (0..pools).map(|number| format!("pool-{number:02}")).collect();

@@ -1,6 +1,6 @@
 //! Features that restrict pods to certain nodes: taints, node selectors and node affinity.
 
-use belay_testing::chance::Chance;
+use belay_testing::chance::SeededRng;
 use serde_json::{Value, json};
 
 use super::Snapshot;
@@ -8,24 +8,24 @@ use super::draw::push;
 use super::objects::{INSTANCE_TYPE, NODE_POOL, ZONE};
 
 /// Taints a NodePool. The Deployments that have pods in it tolerate the taint.
-pub(super) fn taints(snapshot: &mut Snapshot, chance: &mut Chance) {
-    let pool = snapshot.some("NodePool", chance);
-    let effect = chance.of(&["NoSchedule", "NoSchedule", "NoExecute", "PreferNoSchedule"]);
+pub(super) fn taints(snapshot: &mut Snapshot, chance: &mut SeededRng) {
+    let pool = snapshot.random_name("NodePool", chance);
+    let effect = chance.choose(&["NoSchedule", "NoSchedule", "NoExecute", "PreferNoSchedule"]);
     let taint = json!({"key": "team", "value": "data", "effect": effect});
-    push(&mut snapshot.the("NodePool", &pool)["spec"]["template"]["spec"]["taints"], taint.clone());
+    push(&mut snapshot.object_mut("NodePool", &pool)["spec"]["template"]["spec"]["taints"], taint.clone());
     let mut tainted: Vec<Value> = Vec::new();
     for object in snapshot.objects.iter_mut().filter(|object| object["metadata"]["labels"][NODE_POOL] == *pool) {
         push(&mut object["spec"]["taints"], taint.clone());
         tainted.push(object["metadata"]["name"].clone());
     }
-    let there = snapshot.of("Pod").filter(|pod| tainted.contains(&pod["spec"]["nodeName"]));
+    let there = snapshot.of_kind("Pod").filter(|pod| tainted.contains(&pod["spec"]["nodeName"]));
     let there: Vec<Value> = there.map(|pod| pod["metadata"]["labels"]["app"].clone()).collect();
     let toleration = match chance.below(3) {
         0 => json!({"operator": "Exists"}),
         1 => json!({"key": "team", "operator": "Exists"}),
         _ => json!({"key": "team", "operator": "Equal", "value": "data", "effect": effect}),
     };
-    for pod in snapshot.of_mut("Pod").filter(|pod| there.contains(&pod["metadata"]["labels"]["app"])) {
+    for pod in snapshot.of_kind_mut("Pod").filter(|pod| there.contains(&pod["metadata"]["labels"]["app"])) {
         push(&mut pod["spec"]["tolerations"], toleration.clone());
     }
 }
@@ -34,7 +34,7 @@ pub(super) fn taints(snapshot: &mut Snapshot, chance: &mut Chance) {
 fn tiers(snapshot: &mut Snapshot) {
     for (tier, pool) in snapshot.names("NodePool").into_iter().enumerate() {
         let tier = tier.to_string();
-        snapshot.the("NodePool", &pool)["spec"]["template"]["metadata"]["labels"]["tier"] = tier.as_str().into();
+        snapshot.object_mut("NodePool", &pool)["spec"]["template"]["metadata"]["labels"]["tier"] = tier.as_str().into();
         for object in snapshot.objects.iter_mut().filter(|object| object["metadata"]["labels"][NODE_POOL] == *pool) {
             object["metadata"]["labels"]["tier"] = tier.as_str().into();
         }
@@ -42,9 +42,9 @@ fn tiers(snapshot: &mut Snapshot) {
 }
 
 /// Returns a node selector requirement that usually matches an existing node.
-fn expression(snapshot: &Snapshot, chance: &mut Chance) -> Value {
-    let key = chance.of(&[ZONE, ZONE, INSTANCE_TYPE, NODE_POOL, "tier"]);
-    let values: Vec<&Value> = snapshot.of("Node").map(|node| &node["metadata"]["labels"][key]).collect();
+fn expression(snapshot: &Snapshot, chance: &mut SeededRng) -> Value {
+    let key = chance.choose(&[ZONE, ZONE, INSTANCE_TYPE, NODE_POOL, "tier"]);
+    let values: Vec<&Value> = snapshot.of_kind("Node").map(|node| &node["metadata"]["labels"][key]).collect();
     let values: Vec<&Value> = values.into_iter().filter(|value| value.is_string()).collect();
     let Some(last) = values.len().checked_sub(1) else { return json!({"key": key, "operator": "Exists"}) };
     let (one, other) = (values[chance.below(last + 1)], values[last]);
@@ -60,10 +60,10 @@ fn expression(snapshot: &Snapshot, chance: &mut Chance) -> Value {
 }
 
 /// Adds required node affinity with one or two terms to some Deployments.
-pub(super) fn node_affinity(snapshot: &mut Snapshot, chance: &mut Chance) {
+pub(super) fn node_affinity(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     tiers(snapshot);
     for _ in 0..2 {
-        let app = snapshot.some_app(chance);
+        let app = snapshot.random_app(chance);
         let mut terms = vec![json!({"matchExpressions": [expression(snapshot, chance)]})];
         if chance.one_in(3) {
             terms.push(json!({"matchExpressions": [expression(snapshot, chance), expression(snapshot, chance)]}));
@@ -76,10 +76,10 @@ pub(super) fn node_affinity(snapshot: &mut Snapshot, chance: &mut Chance) {
 }
 
 /// Adds preferred node affinity to some Deployments.
-pub(super) fn preferred_node_affinity(snapshot: &mut Snapshot, chance: &mut Chance) {
+pub(super) fn preferred_node_affinity(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     tiers(snapshot);
     for _ in 0..2 {
-        let app = snapshot.some_app(chance);
+        let app = snapshot.random_app(chance);
         let mut wishes = Vec::new();
         for _ in 0..=chance.below(2) {
             let preference = json!({"matchExpressions": [expression(snapshot, chance)]});
@@ -93,12 +93,12 @@ pub(super) fn preferred_node_affinity(snapshot: &mut Snapshot, chance: &mut Chan
 }
 
 /// Adds a node selector to some Deployments.
-pub(super) fn node_selectors(snapshot: &mut Snapshot, chance: &mut Chance) {
+pub(super) fn node_selectors(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     for _ in 0..2 {
-        let app = snapshot.some_app(chance);
-        let key = chance.of(&[ZONE, INSTANCE_TYPE, NODE_POOL, "kubernetes.io/arch"]);
-        let node = snapshot.some("Node", chance);
-        let value = snapshot.the("Node", &node)["metadata"]["labels"][key].clone();
+        let app = snapshot.random_app(chance);
+        let key = chance.choose(&[ZONE, INSTANCE_TYPE, NODE_POOL, "kubernetes.io/arch"]);
+        let node = snapshot.random_name("Node", chance);
+        let value = snapshot.object_mut("Node", &node)["metadata"]["labels"][key].clone();
         if value.is_string() {
             for pod in snapshot.pods_of(&app) {
                 pod["spec"]["nodeSelector"][key] = value.clone();
@@ -108,6 +108,6 @@ pub(super) fn node_selectors(snapshot: &mut Snapshot, chance: &mut Chance) {
 }
 
 /// Makes Karpenter ignore scheduling preferences.
-pub(super) fn preferences(snapshot: &mut Snapshot, _: &mut Chance) {
+pub(super) fn preferences(snapshot: &mut Snapshot, _: &mut SeededRng) {
     snapshot.preferences = "Ignore";
 }

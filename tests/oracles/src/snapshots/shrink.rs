@@ -40,10 +40,10 @@ impl Snapshot {
             keep_if_smaller(self.without(|object| belongs_to(object, &node)), self);
         }
         // Try removing half of the pods first, then quarters, and so on down to single pods.
-        let mut length = self.of("Pod").count().div_ceil(2);
+        let mut length = self.of_kind("Pod").count().div_ceil(2);
         while length > 0 {
             let mut at = 0;
-            while at < self.of("Pod").count() {
+            while at < self.of_kind("Pod").count() {
                 let mut pods = 0..;
                 let some = self.without(|object| {
                     object["kind"] == "Pod" && pods.next().is_some_and(|pod| (at..at + length).contains(&pod))
@@ -73,16 +73,16 @@ impl Snapshot {
     fn needs(&self, object: &Value) -> bool {
         let named = |text: &Value| *text == object["metadata"]["name"];
         match object["kind"].as_str() {
-            Some("NodePool") => self.of("Node").any(|node| named(&node["metadata"]["labels"][NODE_POOL])),
+            Some("NodePool") => self.of_kind("Node").any(|node| named(&node["metadata"]["labels"][NODE_POOL])),
             Some("PersistentVolumeClaim") => self
-                .of("Pod")
+                .of_kind("Pod")
                 .flat_map(|pod| pod["spec"]["volumes"].as_array().into_iter().flatten())
                 .any(|volume| named(&volume["persistentVolumeClaim"]["claimName"])),
             Some("PersistentVolume") => {
-                self.of("PersistentVolumeClaim").any(|claim| named(&claim["spec"]["volumeName"]))
+                self.of_kind("PersistentVolumeClaim").any(|claim| named(&claim["spec"]["volumeName"]))
             }
             Some("StorageClass") => {
-                self.of("PersistentVolumeClaim").any(|claim| named(&claim["spec"]["storageClassName"]))
+                self.of_kind("PersistentVolumeClaim").any(|claim| named(&claim["spec"]["storageClassName"]))
             }
             Some("DaemonSet" | "Event" | "PodDisruptionBudget" | "CSINode" | "Namespace") => false,
             _ => true,

@@ -1,6 +1,6 @@
 //! Features that relate pods to each other: topology spread, affinity and anti-affinity.
 
-use belay_testing::chance::Chance;
+use belay_testing::chance::SeededRng;
 use serde_json::{Value, json};
 
 use super::Snapshot;
@@ -8,10 +8,10 @@ use super::draw::push;
 use super::objects::{HOSTNAME, ZONE};
 
 /// Adds a topology spread constraint to a random Deployment.
-fn spread(snapshot: &mut Snapshot, chance: &mut Chance, hard: bool, more: impl Fn(&mut Value, &mut Chance)) {
-    let app = snapshot.some_app(chance);
+fn spread(snapshot: &mut Snapshot, chance: &mut SeededRng, hard: bool, more: impl Fn(&mut Value, &mut SeededRng)) {
+    let app = snapshot.random_app(chance);
     let mut constraint = json!({
-        "topologyKey": chance.of(&[ZONE, ZONE, HOSTNAME]),
+        "topologyKey": chance.choose(&[ZONE, ZONE, HOSTNAME]),
         "maxSkew": 1 + chance.below(3),
         "whenUnsatisfiable": if hard { "DoNotSchedule" } else { "ScheduleAnyway" },
         "labelSelector": {"matchLabels": {"app": app}},
@@ -23,7 +23,7 @@ fn spread(snapshot: &mut Snapshot, chance: &mut Chance, hard: bool, more: impl F
 }
 
 /// Adds `DoNotSchedule` spread constraints.
-pub(super) fn hard_spread(snapshot: &mut Snapshot, chance: &mut Chance) {
+pub(super) fn hard_spread(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     if chance.one_in(2) {
         super::pools::full(snapshot, chance);
     }
@@ -33,16 +33,16 @@ pub(super) fn hard_spread(snapshot: &mut Snapshot, chance: &mut Chance) {
 }
 
 /// Adds `ScheduleAnyway` spread constraints.
-pub(super) fn soft_spread(snapshot: &mut Snapshot, chance: &mut Chance) {
+pub(super) fn soft_spread(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     for _ in 0..=chance.below(2) {
         spread(snapshot, chance, false, |_, _| {});
     }
 }
 
 /// Adds a spread constraint that uses one of the optional fields.
-pub(super) fn spread_details(snapshot: &mut Snapshot, chance: &mut Chance) {
+pub(super) fn spread_details(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     spread(snapshot, chance, true, |constraint, chance| match chance.below(4) {
-        0 => constraint["minDomains"] = chance.of(&[2, 3, 4]).into(),
+        0 => constraint["minDomains"] = chance.choose(&[2, 3, 4]).into(),
         1 => {
             constraint["matchLabelKeys"] = json!(["pod-template-hash"]);
             // Since Kubernetes 1.34, the API server also merges these keys into the selector.
@@ -55,9 +55,9 @@ pub(super) fn spread_details(snapshot: &mut Snapshot, chance: &mut Chance) {
 }
 
 /// Returns a pod affinity term for a Deployment's pods, with a random namespace scope.
-fn term(app: &str, chance: &mut Chance) -> Value {
+fn term(app: &str, chance: &mut SeededRng) -> Value {
     let mut term = json!({
-        "topologyKey": chance.of(&[ZONE, HOSTNAME]),
+        "topologyKey": chance.choose(&[ZONE, HOSTNAME]),
         "labelSelector": {"matchLabels": {"app": app}},
     });
     match chance.below(6) {
@@ -71,7 +71,7 @@ fn term(app: &str, chance: &mut Chance) -> Value {
 }
 
 fn namespaces(snapshot: &mut Snapshot) {
-    if snapshot.of("Namespace").next().is_none() {
+    if snapshot.of_kind("Namespace").next().is_none() {
         for name in ["shop", "other"] {
             let labels = json!({"team": name, "kubernetes.io/metadata.name": name});
             snapshot
@@ -81,13 +81,13 @@ fn namespaces(snapshot: &mut Snapshot) {
 }
 
 /// Adds required pod affinity from a Deployment to itself or to another Deployment.
-pub(super) fn pod_affinity(snapshot: &mut Snapshot, chance: &mut Chance) {
+pub(super) fn pod_affinity(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     namespaces(snapshot);
     if chance.one_in(2) {
         super::pools::full(snapshot, chance);
     }
-    let app = snapshot.some_app(chance);
-    let other = if chance.one_in(2) { app.clone() } else { snapshot.some_app(chance) };
+    let app = snapshot.random_app(chance);
+    let other = if chance.one_in(2) { app.clone() } else { snapshot.random_app(chance) };
     let term = term(&other, chance);
     for pod in snapshot.pods_of(&app) {
         push(
@@ -99,14 +99,14 @@ pub(super) fn pod_affinity(snapshot: &mut Snapshot, chance: &mut Chance) {
 
 /// Adds required pod anti-affinity from a Deployment to itself or to another Deployment. In the first case, its pods that
 /// share a node are removed.
-pub(super) fn pod_anti_affinity(snapshot: &mut Snapshot, chance: &mut Chance) {
+pub(super) fn pod_anti_affinity(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     namespaces(snapshot);
     if chance.one_in(2) {
         super::pools::full(snapshot, chance);
     }
-    let app = snapshot.some_app(chance);
+    let app = snapshot.random_app(chance);
     let with_itself = chance.one_in(2);
-    let other = if with_itself { app.clone() } else { snapshot.some_app(chance) };
+    let other = if with_itself { app.clone() } else { snapshot.random_app(chance) };
     let mut term = term(&other, chance);
     if with_itself {
         term["topologyKey"] = HOSTNAME.into();
@@ -129,12 +129,12 @@ pub(super) fn pod_anti_affinity(snapshot: &mut Snapshot, chance: &mut Chance) {
 }
 
 /// Adds preferred pod affinity or anti-affinity.
-pub(super) fn preferred_pod_affinity(snapshot: &mut Snapshot, chance: &mut Chance) {
+pub(super) fn preferred_pod_affinity(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     namespaces(snapshot);
     for _ in 0..=chance.below(2) {
-        let (app, other) = (snapshot.some_app(chance), snapshot.some_app(chance));
+        let (app, other) = (snapshot.random_app(chance), snapshot.random_app(chance));
         let wish = json!({"weight": 1 + chance.below(100), "podAffinityTerm": term(&other, chance)});
-        let kind = chance.of(&["podAffinity", "podAntiAffinity"]);
+        let kind = chance.choose(&["podAffinity", "podAntiAffinity"]);
         for pod in snapshot.pods_of(&app) {
             push(&mut pod["spec"]["affinity"][kind]["preferredDuringSchedulingIgnoredDuringExecution"], wish.clone());
         }

@@ -1,6 +1,6 @@
 //! Features that add volumes: topology, attach limits and access modes.
 
-use belay_testing::chance::Chance;
+use belay_testing::chance::SeededRng;
 use serde_json::{Value, json};
 
 use super::Snapshot;
@@ -58,7 +58,7 @@ fn claim(snapshot: &mut Snapshot, pod: &str, class: &str, mode: &str, volume: Op
     }
     snapshot.add(claim);
     let volume = json!({"name": class, "persistentVolumeClaim": {"claimName": name}});
-    push(&mut snapshot.the("Pod", pod)["spec"]["volumes"], volume);
+    push(&mut snapshot.object_mut("Pod", pod)["spec"]["volumes"], volume);
 }
 
 /// Returns a volume node affinity for nodes with this label.
@@ -69,21 +69,21 @@ fn reachable(key: &str, value: &Value) -> Value {
 }
 
 /// Returns the names of a random Deployment's scheduled pods, with the labels of their nodes.
-fn pods(snapshot: &mut Snapshot, chance: &mut Chance) -> Vec<(String, Value)> {
-    let app = snapshot.some_app(chance);
+fn pods(snapshot: &mut Snapshot, chance: &mut SeededRng) -> Vec<(String, Value)> {
+    let app = snapshot.random_app(chance);
     let there = snapshot.pods_of(&app).map(|pod| (pod["metadata"]["name"].clone(), pod["spec"]["nodeName"].clone()));
     let there: Vec<(Value, Value)> = there.collect();
     let mut found = Vec::new();
     for (pod, node) in there {
         if let (Some(pod), Some(node)) = (pod.as_str(), node.as_str().filter(|node| !node.is_empty())) {
-            found.push((pod.to_owned(), snapshot.the("Node", node)["metadata"]["labels"].clone()));
+            found.push((pod.to_owned(), snapshot.object_mut("Node", node)["metadata"]["labels"].clone()));
         }
     }
     found
 }
 
 /// Gives each pod of a Deployment a volume in its zone.
-pub(super) fn zonal(snapshot: &mut Snapshot, chance: &mut Chance) {
+pub(super) fn zonal(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     storage_class(snapshot, "disk", DRIVER);
     for (pod, labels) in pods(snapshot, chance) {
         let volume = json!({
@@ -95,7 +95,7 @@ pub(super) fn zonal(snapshot: &mut Snapshot, chance: &mut Chance) {
 }
 
 /// Gives one pod a local volume.
-pub(super) fn local(snapshot: &mut Snapshot, chance: &mut Chance) {
+pub(super) fn local(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     storage_class(snapshot, "local", "kubernetes.io/no-provisioner");
     for (pod, labels) in pods(snapshot, chance).into_iter().take(1) {
         let volume = json!({
@@ -107,15 +107,15 @@ pub(super) fn local(snapshot: &mut Snapshot, chance: &mut Chance) {
 }
 
 /// Makes running pods refer to a deleted PersistentVolumeClaim.
-pub(super) fn missing(snapshot: &mut Snapshot, chance: &mut Chance) {
+pub(super) fn missing(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     for (pod, _) in pods(snapshot, chance) {
         let volume = json!({"name": "missing", "persistentVolumeClaim": {"claimName": "missing"}});
-        push(&mut snapshot.the("Pod", &pod)["spec"]["volumes"], volume);
+        push(&mut snapshot.object_mut("Pod", &pod)["spec"]["volumes"], volume);
     }
 }
 
 /// Gives each pod of a Deployment a ReadWriteOncePod volume.
-pub(super) fn of_one_pod(snapshot: &mut Snapshot, chance: &mut Chance) {
+pub(super) fn read_write_once_pod(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     storage_class(snapshot, "single", DRIVER);
     let owners = pods(snapshot, chance);
     for (pod, _) in &owners {
@@ -130,7 +130,7 @@ pub(super) fn of_one_pod(snapshot: &mut Snapshot, chance: &mut Chance) {
 }
 
 /// Sets low volume limits on all nodes, and gives some pods volumes.
-pub(super) fn limits(snapshot: &mut Snapshot, chance: &mut Chance) {
+pub(super) fn limits(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     if chance.one_in(2) {
         super::pools::full(snapshot, chance);
     }
@@ -157,9 +157,9 @@ pub(super) fn limits(snapshot: &mut Snapshot, chance: &mut Chance) {
 }
 
 /// Adds a pending pod with an unbound `WaitForFirstConsumer` claim.
-pub(super) fn unbound(snapshot: &mut Snapshot, chance: &mut Chance) {
+pub(super) fn unbound(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     storage_class(snapshot, "late", DRIVER);
-    let cpu = chance.of(&[100, 500, 1_000]);
+    let cpu = chance.choose(&[100, 500, 1_000]);
     let waiting = snapshot.add_pod("late", 0, "", cpu);
     waiting["spec"].as_object_mut().expect("a spec").remove("nodeName");
     waiting["status"] = json!({"phase": "Pending", "conditions": [

@@ -1,6 +1,6 @@
 //! Features that add other workload kinds, other pod settings, and pods that are not running.
 
-use belay_testing::chance::Chance;
+use belay_testing::chance::SeededRng;
 use serde_json::{Value, json};
 
 use super::Snapshot;
@@ -12,11 +12,11 @@ fn owner(api_version: &str, kind: &str, name: &str, uid: &str) -> Value {
 }
 
 /// Adds DaemonSets for all nodes or for one NodePool. Their pods are missing on some nodes.
-pub(super) fn daemon_sets(snapshot: &mut Snapshot, chance: &mut Chance) {
+pub(super) fn daemon_sets(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     for number in 0..=chance.below(2) {
         let name = format!("agent-{number}");
-        let pool = chance.one_in(3).then(|| snapshot.some("NodePool", chance));
-        let mut made = pod(&name, 0, "", chance.of(&[50, 100, 200]), 128);
+        let pool = chance.one_in(3).then(|| snapshot.random_name("NodePool", chance));
+        let mut made = pod(&name, 0, "", chance.choose(&[50, 100, 200]), 128);
         let spec = &mut made["spec"];
         if let Some(pool) = &pool {
             spec["nodeSelector"] = json!({NODE_POOL: pool});
@@ -41,8 +41,9 @@ pub(super) fn daemon_sets(snapshot: &mut Snapshot, chance: &mut Chance) {
             owner("apps/v1", "DaemonSet", &name, set["metadata"]["uid"].as_str().expect("a UID"));
         snapshot.add(set);
         for (number, node) in snapshot.names("Node").into_iter().enumerate() {
-            let belongs =
-                pool.as_ref().is_none_or(|pool| snapshot.the("Node", &node)["metadata"]["labels"][NODE_POOL] == **pool);
+            let belongs = pool
+                .as_ref()
+                .is_none_or(|pool| snapshot.object_mut("Node", &node)["metadata"]["labels"][NODE_POOL] == **pool);
             if !belongs || chance.one_in(8) {
                 continue;
             }
@@ -59,7 +60,7 @@ pub(super) fn daemon_sets(snapshot: &mut Snapshot, chance: &mut Chance) {
 }
 
 /// Adds mirror pods of static pods.
-pub(super) fn static_pods(snapshot: &mut Snapshot, chance: &mut Chance) {
+pub(super) fn static_pods(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     for node in snapshot.names("Node") {
         if chance.one_in(2) {
             let mut mirror = pod("proxy", 0, &node, 100, 64);
@@ -73,8 +74,8 @@ pub(super) fn static_pods(snapshot: &mut Snapshot, chance: &mut Chance) {
 }
 
 /// Turns a Deployment into a StatefulSet. Some of its pods are terminating.
-pub(super) fn stateful_sets(snapshot: &mut Snapshot, chance: &mut Chance) {
-    let app = snapshot.some_app(chance);
+pub(super) fn stateful_sets(snapshot: &mut Snapshot, chance: &mut SeededRng) {
+    let app = snapshot.random_app(chance);
     let owner = owner("apps/v1", "StatefulSet", &app, &format!("statefulset-shop-{app}"));
     for pod in snapshot.pods_of(&app) {
         pod["metadata"]["ownerReferences"] = owner.clone();
@@ -86,14 +87,15 @@ pub(super) fn stateful_sets(snapshot: &mut Snapshot, chance: &mut Chance) {
 }
 
 /// Adds pending pods: small ones, ones that fit on no node, and ones with scheduling gates.
-pub(super) fn pending(snapshot: &mut Snapshot, chance: &mut Chance) {
+pub(super) fn pending(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     for number in 0..=chance.below(4) {
-        let cpu = chance.of(&[100, 1_000, 5_000, 100_000]);
+        let cpu = chance.choose(&[100, 1_000, 5_000, 100_000]);
         let waiting = snapshot.add_pod("waiting", number, "", cpu);
         let spec = waiting["spec"].as_object_mut().expect("a spec");
         spec.remove("nodeName");
         let mut scheduled = condition("PodScheduled", "False");
-        scheduled["reason"] = chance.of(&["Unschedulable", "Unschedulable", "Unschedulable", "SchedulingGated"]).into();
+        scheduled["reason"] =
+            chance.choose(&["Unschedulable", "Unschedulable", "Unschedulable", "SchedulingGated"]).into();
         if scheduled["reason"] == "SchedulingGated" {
             spec.insert("schedulingGates".into(), json!([{"name": "example.com/quota"}]));
         }
@@ -102,10 +104,10 @@ pub(super) fn pending(snapshot: &mut Snapshot, chance: &mut Chance) {
 }
 
 /// Makes some pods terminated, terminating or ownerless.
-pub(super) fn ended(snapshot: &mut Snapshot, chance: &mut Chance) {
-    for pod in snapshot.of_mut("Pod") {
+pub(super) fn ended(snapshot: &mut Snapshot, chance: &mut SeededRng) {
+    for pod in snapshot.of_kind_mut("Pod") {
         match chance.below(12) {
-            0 => pod["status"]["phase"] = chance.of(&["Succeeded", "Failed"]).into(),
+            0 => pod["status"]["phase"] = chance.choose(&["Succeeded", "Failed"]).into(),
             1 => {
                 pod["metadata"]["deletionTimestamp"] = "2026-12-24T12:00:10Z".into();
                 pod["metadata"]["deletionGracePeriodSeconds"] = 30.into();
@@ -119,10 +121,10 @@ pub(super) fn ended(snapshot: &mut Snapshot, chance: &mut Chance) {
 }
 
 /// Adds requests outside the regular containers: init containers, sidecars, overhead or pod-level resources.
-pub(super) fn containers(snapshot: &mut Snapshot, chance: &mut Chance) {
+pub(super) fn containers(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     for _ in 0..3 {
-        let app = snapshot.some_app(chance);
-        let requests = json!({"requests": {"cpu": chance.of(&["50m", "0.2", "1", "2500m"]), "memory": chance.of(&["64Mi", "100M", "1Gi"])}});
+        let app = snapshot.random_app(chance);
+        let requests = json!({"requests": {"cpu": chance.choose(&["50m", "0.2", "1", "2500m"]), "memory": chance.choose(&["64Mi", "100M", "1Gi"])}});
         let kind = chance.below(4);
         for pod in snapshot.pods_of(&app) {
             let spec = &mut pod["spec"];
@@ -143,13 +145,13 @@ pub(super) fn containers(snapshot: &mut Snapshot, chance: &mut Chance) {
 }
 
 /// Adds host ports to some Deployments.
-pub(super) fn host_ports(snapshot: &mut Snapshot, chance: &mut Chance) {
+pub(super) fn host_ports(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     for _ in 0..2 {
-        let app = snapshot.some_app(chance);
-        let mut port = json!({"containerPort": 80, "hostPort": chance.of(&[8_080, 8_080, 9_090])});
-        port["protocol"] = chance.of(&["TCP", "TCP", "UDP"]).into();
+        let app = snapshot.random_app(chance);
+        let mut port = json!({"containerPort": 80, "hostPort": chance.choose(&[8_080, 8_080, 9_090])});
+        port["protocol"] = chance.choose(&["TCP", "TCP", "UDP"]).into();
         if chance.one_in(3) {
-            port["hostIP"] = chance.of(&["127.0.0.1", "10.0.0.1", "0.0.0.0"]).into();
+            port["hostIP"] = chance.choose(&["127.0.0.1", "10.0.0.1", "0.0.0.0"]).into();
         }
         let mut taken: Vec<Value> = Vec::new();
         for pod in snapshot.pods_of(&app) {
@@ -163,9 +165,9 @@ pub(super) fn host_ports(snapshot: &mut Snapshot, chance: &mut Chance) {
 }
 
 /// Adds a ResourceClaimTemplate reference to a Deployment's pods.
-pub(super) fn devices(snapshot: &mut Snapshot, chance: &mut Chance) {
-    let app = snapshot.some_app(chance);
-    for pod in snapshot.of_mut("Pod").filter(|pod| pod["metadata"]["labels"]["app"] == *app) {
+pub(super) fn devices(snapshot: &mut Snapshot, chance: &mut SeededRng) {
+    let app = snapshot.random_app(chance);
+    for pod in snapshot.of_kind_mut("Pod").filter(|pod| pod["metadata"]["labels"]["app"] == *app) {
         pod["spec"]["resourceClaims"] = json!([{"name": "gpu", "resourceClaimTemplateName": "gpu"}]);
     }
 }

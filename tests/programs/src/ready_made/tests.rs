@@ -31,7 +31,8 @@ fn fetched(
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     let base = format!("http://{address}");
-    let all = downloads(&control_plane().unwrap(), &Makers { kubernetes: &base, etcd: &base, helm: &base }).unwrap();
+    let all =
+        downloads(&control_plane().unwrap(), &ReleaseUrls { kubernetes: &base, etcd: &base, helm: &base }).unwrap();
     let folder = std::env::temp_dir().join(format!("belay-releases-{name}-{}", std::process::id()));
     let mut files = published(&all, &folder.join("makers"));
     bend(&mut files, &all);
@@ -66,7 +67,7 @@ fn releases_are_downloaded_checked_and_unpacked() {
 }
 
 #[test]
-fn what_is_damaged_or_has_no_checksum_is_not_kept() {
+fn corrupt_or_unverifiable_download_is_discarded() {
     let (damaged, said) = fetched("damaged", |files, all| files.get_mut(&all[1].url).unwrap().push(b'\n'));
     assert!(damaged.unwrap_err().contains("checksum mismatch"));
     assert_eq!(said, ["kube-apiserver"]);

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn a_runner_with_a_job_cannot_be_deregistered_and_one_without_gets_none_after_it() {
+fn busy_runner_stays_registered_and_deregistered_gets_no_job() {
     let github = GitHub::default();
     github.online("busy", "1");
     github.online("idle", "2");
@@ -17,7 +17,7 @@ fn a_runner_with_a_job_cannot_be_deregistered_and_one_without_gets_none_after_it
 }
 
 #[test]
-fn a_job_whose_pod_goes_is_lost_and_a_finished_one_is_not() {
+fn deleting_a_pod_loses_its_job_unless_finished() {
     let github = GitHub::default();
     for (runner, pod) in [("evicted", "1"), ("replaced", "2"), ("finished", "3"), ("idle", "4")] {
         github.online(runner, pod);
@@ -26,10 +26,10 @@ fn a_job_whose_pod_goes_is_lost_and_a_finished_one_is_not() {
         }
     }
     github.finish_job("finished", Some("3")).unwrap();
-    github.pod_goes("evicted", "another pod");
+    github.pod_deleted("evicted", "another pod");
     assert_eq!(github.running(), ["evicted", "replaced"]);
     for (runner, pod) in [("evicted", "1"), ("finished", "3"), ("idle", "4")] {
-        github.pod_goes(runner, pod);
+        github.pod_deleted(runner, pod);
     }
     github.online("replaced", "5");
     github.start_job("replaced").unwrap();

@@ -45,7 +45,7 @@ fn reasons(status: &Value) -> (String, String) {
 }
 
 #[test]
-fn responders_have_their_turns_by_priority_and_then_by_name_from_the_top() {
+fn responders_are_ordered_by_priority_then_reversed_domain() {
     let status = run(&[request("acme.io/r", EVICTION)], Some(&pod()), &json!({}), at(0));
     let names: Vec<_> = states(&status).into_iter().map(|(name, _)| name).collect();
     assert_eq!(names, ["z.com/x", "a.io/x", "a.io/y", "b.io/x", IMPERATIVE]);
@@ -55,7 +55,7 @@ fn responders_have_their_turns_by_priority_and_then_by_name_from_the_top() {
 }
 
 #[test]
-fn the_next_one_is_turned_to_at_completion_or_after_twenty_silent_minutes() {
+fn next_responder_activates_on_completion_or_missed_heartbeat() {
     let requests = [request("acme.io/r", EVICTION)];
     let mut status = run(&requests, Some(&pod()), &json!({}), at(0));
     status["responders"][0]["completionTime"] = json!("2026-11-30T14:00:30Z");
@@ -69,7 +69,7 @@ fn the_next_one_is_turned_to_at_completion_or_after_twenty_silent_minutes() {
 }
 
 #[test]
-fn an_eviction_ends_with_its_pod_with_the_last_request_or_with_the_last_responder() {
+fn eviction_ends_when_pod_requests_or_responders_are_gone() {
     let requests = [request("acme.io/r", EVICTION), request("acme.io/s", WITHDRAWN)];
     let status = run(&requests, Some(&pod()), &json!({}), at(0));
     let gone = run(&requests, None, &status, at(1));

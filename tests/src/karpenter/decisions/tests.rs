@@ -27,7 +27,7 @@ fn decisions_are_found_among_other_lines() {
 }
 
 #[test]
-fn a_decision_without_what_is_asked_of_it_is_an_error() {
+fn decision_with_missing_fields_is_an_error() {
     let log = std::env::temp_dir().join(format!("belay-decisions-bad-{}", std::process::id()));
     std::fs::write(&log, format!("{}\n", json!({ "message": MESSAGE, "command": "Empty/1: delete" }))).unwrap();
     let read = read(&log);

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn an_image_is_known_by_its_name_whatever_its_registry_and_version() {
+fn image_name_ignores_registry_and_version() {
     for (image, without, short) in [
         ("belay", "belay", "belay"),
         ("belay:0.1.0", "belay", "belay"),

@@ -36,7 +36,7 @@ fn variables_are_expanded_as_a_kubelet_does() {
 }
 
 #[test]
-fn listeners_on_every_address_become_the_pods_own() {
+fn wildcard_listeners_become_the_pod_address() {
     let listen = |port: u16| Ok(SocketAddr::from(([127, 1, 2, 3], port + 1)));
     for (text, expected) in [
         ("0.0.0.0:8443", "127.1.2.3:8444"),

@@ -1,8 +1,8 @@
 use super::*;
 
 #[test]
-fn a_request_for_a_log_is_read_and_others_refused() {
-    let read = |uri: &str| Asked::parse(&uri.parse().unwrap());
+fn parses_log_requests_and_rejects_others() {
+    let read = |uri: &str| LogRequest::parse(&uri.parse().unwrap());
     let plain = read("/containerLogs/ns/web-0/c").unwrap();
     assert_eq!((plain.namespace.as_str(), plain.pod.as_str(), plain.container.as_str()), ("ns", "web-0", "c"));
     assert_eq!((plain.follow, plain.tail), (false, None));
@@ -14,7 +14,7 @@ fn a_request_for_a_log_is_read_and_others_refused() {
 }
 
 #[test]
-fn a_tail_is_that_many_lines() {
+fn tail_returns_the_requested_number_of_lines() {
     let text = b"one\ntwo\nthree\n";
     for (lines, expected) in
         [(0, ""), (1, "three\n"), (2, "two\nthree\n"), (3, "one\ntwo\nthree\n"), (9, "one\ntwo\nthree\n")]

@@ -5,7 +5,7 @@ fn node(status: &Value) -> Node {
 }
 
 #[test]
-fn a_whole_status_is_left_alone_and_any_other_made_whole() {
+fn only_an_incomplete_status_is_patched() {
     let address = Ipv4Addr::new(10, 1, 1, 1);
     let ready = json!([{ "type": "Ready", "status": "True" }]);
     let unknown = json!([{ "type": "Ready", "status": "Unknown" }]);

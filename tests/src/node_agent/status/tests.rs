@@ -6,7 +6,7 @@ fn time(second: i64) -> Time {
 
 fn ended(exit_code: i32) -> ContainerState {
     ContainerState {
-        phase: Phase::Terminated(Run { started: time(1), finished: time(2), ended: Ended::with_code(exit_code) }),
+        phase: Phase::Terminated(Run { started: time(1), finished: time(2), ended: Termination::with_code(exit_code) }),
         ..ContainerState::default()
     }
 }
@@ -19,7 +19,7 @@ fn running(ready: bool) -> ContainerState {
 fn the_phase_follows_the_containers() {
     let waiting = ContainerState::default();
     let crashed = ContainerState {
-        last: Some(Run { started: time(1), finished: time(2), ended: Ended::with_code(137) }),
+        last: Some(Run { started: time(1), finished: time(2), ended: Termination::with_code(137) }),
         ..waiting.clone()
     };
     for (why, states, over, expected) in [
@@ -35,7 +35,7 @@ fn the_phase_follows_the_containers() {
 }
 
 #[test]
-fn only_a_ready_condition_that_says_otherwise_contradicts() {
+fn readiness_is_stale_only_if_the_ready_condition_differs() {
     for (why, conditions, ready, expected) in [
         ("no conditions", json!([]), true, false),
         ("the same", json!([{ "type": "Ready", "status": "True" }]), true, false),
@@ -44,14 +44,14 @@ fn only_a_ready_condition_that_says_otherwise_contradicts() {
         ("another condition", json!([{ "type": "PodScheduled", "status": "False" }]), true, false),
     ] {
         let pod: Pod = serde_json::from_value(json!({ "status": { "conditions": conditions } })).unwrap();
-        assert_eq!(is_contradicted(&pod, &[running(ready)]), expected, "{why}");
+        assert_eq!(has_stale_readiness(&pod, &[running(ready)]), expected, "{why}");
     }
 }
 
 #[test]
 fn a_transition_time_changes_only_with_the_value() {
     let pod = Pod::default();
-    let place = Place { pod: Ipv4Addr::new(10, 1, 1, 1), node: Ipv4Addr::new(10, 1, 1, 2) };
+    let place = Addresses { pod: Ipv4Addr::new(10, 1, 1, 1), node: Ipv4Addr::new(10, 1, 1, 2) };
     let mut transitions = Transitions::default();
     let mut ready_since = |ready: bool, now: i64| {
         let states = [running(ready)];

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn files_are_written_whole_and_left_alone_when_unchanged() {
+fn files_are_replaced_atomically_and_only_on_change() {
     let folder = std::env::temp_dir().join(format!("belay-volumes-{}", std::process::id()));
     let write = |content: &str| {
         replace_files(&folder, &Files::from([("a/b.yaml".to_owned(), content.as_bytes().to_vec())])).unwrap();

@@ -53,13 +53,13 @@ fn deployment(revision: &str, victims: &[&str]) -> Value {
     json!({ "metadata": { "name": "web", "annotations": annotations } })
 }
 
-fn laws(findings: &[Finding]) -> Vec<(Law, &str)> {
-    findings.iter().map(|finding| (finding.law, finding.about.as_str())).collect()
+fn violations(findings: &[Finding]) -> Vec<(Invariant, &str)> {
+    findings.iter().map(|finding| (finding.invariant, finding.subject.as_str())).collect()
 }
 
 #[test]
-fn a_second_restart_for_one_victim_is_found_in_the_log_or_by_the_revision() {
-    let double = vec![(Law::DoubleRestart, "v1")];
+fn double_restart_is_detected_by_audit_log_or_revision() {
+    let double = vec![(Invariant::DoubleRestart, "v1")];
     let refused = Write { code: 409, ..restart(2, &["v1"]) };
     let dry = Write { dry_run: true, ..restart(2, &["v1"]) };
     let of_somebody = Write { user: "admin".into(), ..restart(2, &["v1"]) };
@@ -70,10 +70,15 @@ fn a_second_restart_for_one_victim_is_found_in_the_log_or_by_the_revision() {
         ("the second was a dry run", vec![restart(1, &["v1"]), dry], deployment("2", &["v1"]), vec![]),
         ("by another user", vec![restart(1, &["v1"]), of_somebody], deployment("2", &["v1"]), vec![]),
         ("not in the log, and in the record", vec![], deployment("2", &["v1"]), vec![]),
-        ("not in the log", vec![restart(1, &["v1"])], deployment("3", &["v1"]), vec![(Law::DoubleRestart, "web")]),
+        (
+            "not in the log",
+            vec![restart(1, &["v1"])],
+            deployment("3", &["v1"]),
+            vec![(Invariant::DoubleRestart, "web")],
+        ),
         ("rolled back", vec![restart(1, &["v1"]), restart(2, &["!v1"])], deployment("3", &["!v1"]), vec![]),
     ] {
-        assert_eq!(laws(&double_restarts(&writes, &[end])), expected, "{name}");
+        assert_eq!(violations(&double_restarts(&writes, &[end])), expected, "{name}");
     }
 }
 
@@ -96,10 +101,10 @@ fn a_hold_reads_the_earlier_of_its_deadlines() {
 }
 
 #[test]
-fn refusals_after_the_deadline_are_found_and_a_late_release_only_where_nothing_was_broken() {
+fn late_denials_are_violations_and_faults_excuse_late_releases() {
     let by_belay = "admission webhook denied the request: belay: holding web-1";
-    let fault = |from, to| Window { from: at(from), to: at(to), api_server: false };
-    let late = vec![(Law::PastDeadline, "web-1")];
+    let fault = |from, to| FaultWindow { from: at(from), to: at(to), api_server: false };
+    let late = vec![(Invariant::PastDeadline, "web-1")];
     for (name, writes, hold, faults, expected) in [
         ("denied in time", vec![eviction(60, "web-1", 429, by_belay)], hold(60, Some(61)), vec![], vec![]),
         ("denied late", vec![eviction(63, "web-1", 429, by_belay)], hold(60, Some(61)), vec![], late.clone()),
@@ -111,12 +116,12 @@ fn refusals_after_the_deadline_are_found_and_a_late_release_only_where_nothing_w
         ("never released", vec![], hold(60, None), vec![], late),
         ("not due", vec![], hold(200, None), vec![], vec![]),
     ] {
-        assert_eq!(laws(&past_deadline(&writes, &[hold], &faults, at(100))), expected, "{name}");
+        assert_eq!(violations(&past_deadline(&writes, &[hold], &faults, at(100))), expected, "{name}");
     }
 }
 
 #[test]
-fn a_busy_pod_that_is_evicted_before_somebody_says_that_it_is_done_is_a_lost_job() {
+fn eviction_before_the_job_finishes_is_a_lost_job() {
     let done = |second| write(second, "admin", "patch", "pods", "worker");
     let by_belay = Write { user: CONTROLLER.into(), ..done(1) };
     for (name, writes, lost) in [
@@ -131,10 +136,10 @@ fn a_busy_pod_that_is_evicted_before_somebody_says_that_it_is_done_is_a_lost_job
 }
 
 #[test]
-fn a_lost_request_is_of_endpoints_only_where_the_control_plane_died_before_it_told_of_a_pod_that_goes() {
+fn endpoint_lag_requires_an_outage_before_the_endpoints_update() {
     let goes = write(10, "system:serviceaccount:kube-system:replicaset-controller", "delete", "pods", "web-1");
     let told = |second| write(second, "endpointslice-controller", "update", "endpointslices", "web-x7");
-    let dies = |second, api_server| Window { from: at(second), to: at(second + 9), api_server };
+    let dies = |second, api_server| FaultWindow { from: at(second), to: at(second + 9), api_server };
     for (name, writes, fault, expected) in [
         ("killed without an update", vec![goes.clone()], dies(11, true), true),
         ("evicted", vec![eviction(10, "web-1", 201, "")], dies(11, true), true),
@@ -153,23 +158,23 @@ fn a_lost_request_is_of_endpoints_only_where_the_control_plane_died_before_it_to
         ("it died after", vec![goes], dies(18, true), false),
         ("the pod was not deleted", vec![], dies(11, true), false),
     ] {
-        assert_eq!(is_of_endpoints(&writes, &[fault], "web", "web-1", at(16)), expected, "{name}");
+        assert_eq!(is_endpoint_lag(&writes, &[fault], "web", "web-1", at(16)), expected, "{name}");
     }
 }
 
 #[test]
-fn evictions_are_counted_by_their_answers_and_those_that_nobody_was_asked_about_are_found() {
+fn evictions_are_counted_by_result_and_fail_open_is_detected() {
     let open = Write { failed_open: 1, ..eviction(4, "web-1", 201, "") };
     let unanswered = eviction(3, "web-1", 500, "Internal error occurred: failed calling webhook \"eviction.hold\"");
     let writes =
         [eviction(1, "web-1", 429, "belay: holding web-1"), unanswered, open, write(5, "x", "patch", "pods", "y")];
-    assert_eq!(evictions(&writes), Evictions { asked: 3, held: 1, unanswered: 1, passed: 1 });
-    assert_eq!(laws(&failed_open(&writes, 1)), [(Law::FailedOpen, "web-1")]);
+    assert_eq!(evictions(&writes), EvictionCounts { asked: 3, held: 1, unanswered: 1, passed: 1 });
+    assert_eq!(violations(&failed_open(&writes, 1)), [(Invariant::FailedOpen, "web-1")]);
     assert_eq!(failed_open(&writes, 3), [], "a standby entry responded");
 }
 
 #[test]
-fn one_more_restart_is_for_another_drain_or_after_an_undo() {
+fn second_restart_is_allowed_for_another_drain_or_after_undo() {
     let again = |record: Value| {
         let mut write = restart(3, &[]);
         write.body["metadata"]["annotations"]["belay.dev/handovers"] = json!([record]).to_string().into();

@@ -3,16 +3,16 @@ use std::collections::BTreeSet;
 use super::*;
 
 #[test]
-fn the_same_seed_is_the_same_plan_and_another_seed_is_another() {
+fn plan_is_determined_by_its_seed() {
     assert_eq!(scenes(7, 95), scenes(7, 95));
     assert_ne!(scenes(7, 95), scenes(8, 95));
-    let faults = |seed| Faults::of_seed(seed).take(50).collect::<Vec<_>>();
+    let faults = |seed| Faults::from_seed(seed).take(50).collect::<Vec<_>>();
     assert_eq!(faults(7), faults(7));
     assert_ne!(faults(7), faults(8));
 }
 
 #[test]
-fn there_are_as_many_drains_as_were_asked_for_and_a_longer_plan_begins_like_a_shorter_one() {
+fn plan_has_the_requested_drains_and_extends_shorter_plans() {
     for drains in [0, 1, 4, 5, 6, 1000] {
         let count: usize = scenes(1, drains).iter().map(|scene| scene.drains.len()).sum();
         assert_eq!(count, drains);
@@ -31,6 +31,6 @@ fn a_long_plan_has_every_target_and_every_fault() {
     assert_eq!(setbacks.len(), 6, "{setbacks:?}");
     let late = |scene: &&Scene| scene.drains.iter().any(|drain| drain.target == Target::Late);
     assert!(scenes.iter().filter(late).all(|scene| scene.late), "a drain targets a workload that does not exist");
-    let faults: BTreeSet<_> = Faults::of_seed(1).take(200).map(|fault| fault.kind.word()).collect();
+    let faults: BTreeSet<_> = Faults::from_seed(1).take(200).map(|fault| fault.kind.label()).collect();
     assert_eq!(faults.len(), 9, "{faults:?}");
 }

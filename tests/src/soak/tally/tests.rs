@@ -1,37 +1,41 @@
 use super::*;
 
-fn whole() -> Tally {
+fn clean_tally() -> Tally {
     Tally {
         planned: 2,
         drains: [(Target::Single, 1), (Target::Busy, 1)].into(),
         requests: 9,
-        evictions: Evictions { held: 1, ..Evictions::default() },
+        evictions: EvictionCounts { held: 1, ..EvictionCounts::default() },
         ..Tally::default()
     }
 }
 
 #[test]
-fn a_run_is_clean_when_all_was_done_and_nothing_broken() {
-    assert!(whole().is_clean());
-    assert!(!Tally { planned: 3, ..whole() }.is_clean(), "a drain is missing");
-    assert!(!Tally { requests: 0, ..whole() }.is_clean(), "no requests were sent");
-    assert!(!Tally { evictions: Evictions::default(), ..whole() }.is_clean(), "nothing was held");
-    let many = Tally { planned: STRUCK, drains: [(Target::Single, STRUCK)].into(), ..whole() };
+fn run_is_clean_if_complete_and_without_violations() {
+    assert!(clean_tally().is_clean());
+    assert!(!Tally { planned: 3, ..clean_tally() }.is_clean(), "a drain is missing");
+    assert!(!Tally { requests: 0, ..clean_tally() }.is_clean(), "no requests were sent");
+    assert!(!Tally { evictions: EvictionCounts::default(), ..clean_tally() }.is_clean(), "nothing was held");
+    let many = Tally {
+        planned: MIN_DRAINS_WITH_FAULT,
+        drains: [(Target::Single, MIN_DRAINS_WITH_FAULT)].into(),
+        ..clean_tally()
+    };
     assert!(!many.is_clean(), "no fault was injected");
     assert!(Tally { faults: [("leader", 1)].into(), ..many }.is_clean());
-    for law in Law::ALL {
-        let mut broken = whole();
-        broken.found(&Finding::of(law, "web", String::new()));
+    for law in Invariant::ALL {
+        let mut broken = clean_tally();
+        broken.record_finding(&Finding::new(law, "web", String::new()));
         assert!(!broken.is_clean(), "{law}");
     }
 }
 
 #[test]
-fn the_table_has_a_row_for_each_law_and_even_columns() {
-    let mut tally = whole();
-    tally.found(&Finding { times: 3, ..Finding::of(Law::LostRequest, "web", String::new()) });
+fn table_has_a_row_per_invariant_and_aligned_columns() {
+    let mut tally = clean_tally();
+    tally.record_finding(&Finding { times: 3, ..Finding::new(Invariant::LostRequest, "web", String::new()) });
     let table = tally.to_string();
-    for law in Law::ALL {
+    for law in Invariant::ALL {
         assert!(table.contains(&format!("| **{law}**")), "{table}");
     }
     assert!(table.lines().any(|line| line.starts_with("| **lost requests**") && line.contains("**3**")), "{table}");

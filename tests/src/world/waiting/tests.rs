@@ -16,14 +16,14 @@ fn waits_until_it_holds() {
 }
 
 #[test]
-fn a_timeout_names_what_was_awaited_and_the_last_reason() {
+fn timeout_reports_the_condition_and_the_last_reason() {
     let never: anyhow::Result<()> =
         block_on(eventually("rain", Duration::from_secs(1), async || anyhow::bail!("the sky is blue")));
     assert_eq!(format!("{:#}", never.unwrap_err()), "timed out after 1s waiting for: rain: the sky is blue");
 }
 
 #[test]
-fn an_answer_that_never_comes_does_not_outlast_the_deadline() {
+fn hanging_check_does_not_outlast_the_deadline() {
     let mut first = true;
     let never: anyhow::Result<()> = block_on(eventually("rain", Duration::from_secs(1), async || {
         if std::mem::take(&mut first) {
@@ -35,7 +35,7 @@ fn an_answer_that_never_comes_does_not_outlast_the_deadline() {
 }
 
 #[test]
-fn what_should_stay_is_told_when_it_goes() {
+fn throughout_reports_when_the_condition_fails() {
     let mut left = 5;
     let gone = block_on(throughout("the light", Duration::from_secs(10), async || {
         left -= 1;

@@ -8,18 +8,18 @@ use belay_e2e::world::PodInfo;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::stage::{Seen, Stage};
+use super::stage::{Environment, WorkloadState};
 
 /// The state that was already reported, so that each change is printed once.
 pub(super) struct Narrator {
     began: Instant,
-    colour: bool,
+    use_color: bool,
     lines: usize,
     held: usize,
     last_hold: String,
     pods: BTreeMap<String, PodState>,
     holds: BTreeMap<String, String>,
-    slot: Value,
+    restart_annotation: Value,
     gone: BTreeSet<String>,
 }
 
@@ -37,28 +37,28 @@ impl PodState {
 }
 
 #[derive(Clone, Copy)]
-enum Who {
-    Drainer,
+enum Actor {
+    Kubectl,
     Belay,
     Cluster,
 }
 
 impl Narrator {
-    pub(super) async fn begin(stage: &Stage, victim: &PodInfo) -> anyhow::Result<Self> {
-        let seen = stage.seen().await?;
+    pub(super) async fn start(stage: &Environment, victim: &PodInfo) -> anyhow::Result<Self> {
+        let seen = stage.observe().await?;
         let narrator = Self {
             began: Instant::now(),
-            colour: std::io::stdout().is_terminal(),
+            use_color: std::io::stdout().is_terminal(),
             lines: 0,
             held: 0,
             last_hold: String::new(),
             pods: seen.pods.iter().map(|pod| (pod.name.clone(), PodState::of(pod))).collect(),
             holds: seen.holds.iter().map(|hold| (name_of(hold), phase_of(hold))).collect(),
-            slot: seen.slot,
+            restart_annotation: seen.restart_annotation,
             gone: BTreeSet::new(),
         };
-        narrator.tell(Who::Cluster, &format!("{} is serving on node {}", victim.name, victim.node));
-        narrator.tell(Who::Drainer, &format!("kubectl drain {}", victim.node));
+        narrator.print_event(Actor::Cluster, &format!("{} is serving on node {}", victim.name, victim.node));
+        narrator.print_event(Actor::Kubectl, &format!("kubectl drain {}", victim.node));
         Ok(narrator)
     }
 
@@ -67,14 +67,14 @@ impl Narrator {
         self.held
     }
 
-    fn tell(&self, who: Who, what: &str) {
+    fn print_event(&self, who: Actor, what: &str) {
         let (name, colour) = match who {
-            Who::Drainer => ("kubectl", "36"),
-            Who::Belay => ("belay", "32"),
-            Who::Cluster => ("cluster", "90"),
+            Actor::Kubectl => ("kubectl", "36"),
+            Actor::Belay => ("belay", "32"),
+            Actor::Cluster => ("cluster", "90"),
         };
         let seconds = self.began.elapsed().as_secs_f64();
-        if self.colour {
+        if self.use_color {
             println!("  {seconds:6.1} s  \x1b[{colour}m{name:<8}\x1b[0m {what}");
         } else {
             println!("  {seconds:6.1} s  {name:<8} {what}");
@@ -82,28 +82,28 @@ impl Narrator {
     }
 
     /// Reports new output of `kubectl drain`.
-    pub(super) fn drainer(&mut self, lines: &[Line]) {
+    pub(super) fn report_drain_output(&mut self, lines: &[Line]) {
         for line in lines.iter().skip(self.lines) {
             if let Some((_, refusal)) = line.text.split_once("denied the request: ") {
                 self.held += 1;
                 // kubectl repeats the denial every five seconds. Print it only when it changes.
                 if self.last_hold != refusal {
-                    self.tell(Who::Drainer, "eviction denied, will retry");
-                    self.tell(Who::Belay, refusal.strip_prefix("belay: ").unwrap_or(refusal));
+                    self.print_event(Actor::Kubectl, "eviction denied, will retry");
+                    self.print_event(Actor::Belay, refusal.strip_prefix("belay: ").unwrap_or(refusal));
                 }
                 refusal.clone_into(&mut self.last_hold);
             } else if line.text.ends_with(" drained") || line.text.ends_with(" evicted") {
-                self.tell(Who::Drainer, &line.text);
+                self.print_event(Actor::Kubectl, &line.text);
             }
         }
         self.lines = lines.len();
     }
 
     /// Reports what changed in the cluster since the last call.
-    pub(super) fn look(&mut self, seen: &Seen) {
-        if self.slot != seen.slot {
-            self.tell(Who::Belay, "restarted the Deployment to create a replacement pod");
-            self.slot.clone_from(&seen.slot);
+    pub(super) fn report_changes(&mut self, seen: &WorkloadState) {
+        if self.restart_annotation != seen.restart_annotation {
+            self.print_event(Actor::Belay, "restarted the Deployment to create a replacement pod");
+            self.restart_annotation.clone_from(&seen.restart_annotation);
         }
         for pod in &seen.pods {
             let before = self.pods.get(&pod.name).copied();
@@ -111,13 +111,13 @@ impl Narrator {
             let was = before.unwrap_or_default();
             if before.is_none() || (now.bound && !was.bound) {
                 let place = if now.bound { format!("on node {}", pod.node) } else { "(not scheduled yet)".to_owned() };
-                self.tell(Who::Cluster, &format!("{} was created {place}", pod.name));
+                self.print_event(Actor::Cluster, &format!("{} was created {place}", pod.name));
             }
             if now.ready && !was.ready {
-                self.tell(Who::Cluster, &format!("{} is ready", pod.name));
+                self.print_event(Actor::Cluster, &format!("{} is ready", pod.name));
             }
             if now.terminating && !was.terminating {
-                self.tell(Who::Cluster, &format!("{} is terminating", pod.name));
+                self.print_event(Actor::Cluster, &format!("{} is terminating", pod.name));
             }
             self.pods.insert(pod.name.clone(), now);
         }
@@ -126,7 +126,7 @@ impl Narrator {
         for name in missing {
             self.pods.remove(&name);
             if self.gone.insert(name.clone()) {
-                self.tell(Who::Cluster, &format!("{name} was deleted"));
+                self.print_event(Actor::Cluster, &format!("{name} was deleted"));
             }
         }
         for hold in &seen.holds {
@@ -136,8 +136,8 @@ impl Narrator {
             }
             let message = hold["status"]["message"].as_str().unwrap_or_default();
             match phase.as_str() {
-                "Released" => self.tell(Who::Belay, &format!("released the hold: {message}")),
-                "Completed" => self.tell(Who::Belay, "the handover is complete"),
+                "Released" => self.print_event(Actor::Belay, &format!("released the hold: {message}")),
+                "Completed" => self.print_event(Actor::Belay, "the handover is complete"),
                 _ => {}
             }
             self.holds.insert(name, phase);

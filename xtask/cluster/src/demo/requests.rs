@@ -15,7 +15,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 pub(super) const RATE: u32 = 50;
 
 /// The timeout for the first responses. They normally arrive within seconds.
-const FLOWING_WITHIN: Duration = Duration::from_mins(1);
+const FIRST_RESPONSES_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The request counts of one drain.
 #[derive(Clone, Copy, Debug, Default)]
@@ -45,10 +45,10 @@ pub(super) enum Requests {
 
 impl Requests {
     /// Waits until requests succeed.
-    pub(super) async fn flowing(&self) -> anyhow::Result<()> {
+    pub(super) async fn wait_for_responses(&self) -> anyhow::Result<()> {
         match self {
-            Self::Endpoints(load) => load.ok(u64::from(RATE), FLOWING_WITHIN).await,
-            Self::Proxy(proxied) => proxied.flowing().await,
+            Self::Endpoints(load) => load.wait_for_successes(u64::from(RATE), FIRST_RESPONSES_TIMEOUT).await,
+            Self::Proxy(proxied) => proxied.wait_for_responses().await,
         }
     }
 
@@ -89,14 +89,14 @@ impl Proxied {
                 tokio::spawn(async move {
                     let Ok(request) = http::Request::get(uri).body(Vec::new()) else { return };
                     let answer = client.request_text(request).await;
-                    counting.lock().note(answer.is_ok());
+                    counting.lock().record(answer.is_ok());
                 });
             }
         });
         Self { count, task }
     }
 
-    async fn flowing(&self) -> anyhow::Result<()> {
+    async fn wait_for_responses(&self) -> anyhow::Result<()> {
         let flowing = async {
             while self.count.lock().tally.answered < u64::from(RATE) {
                 tokio::time::sleep(Duration::from_millis(50)).await;
@@ -104,29 +104,29 @@ impl Proxied {
             // Failures before the first responses are unrelated to the drain.
             self.count.lock().tally = Tally::default();
         };
-        tokio::time::timeout(FLOWING_WITHIN, flowing).await.context("the web server is not responding")
+        tokio::time::timeout(FIRST_RESPONSES_TIMEOUT, flowing).await.context("the web server is not responding")
     }
 
     fn stop(self) -> Tally {
         self.task.abort();
         let mut count = self.count.lock();
-        count.gap();
+        count.update_longest_gap();
         count.tally
     }
 }
 
 impl Count {
-    fn note(&mut self, answered: bool) {
+    fn record(&mut self, answered: bool) {
         if answered {
             self.tally.answered += 1;
-            self.gap();
+            self.update_longest_gap();
             self.last = Some(Instant::now());
         } else {
             self.tally.failed += 1;
         }
     }
 
-    fn gap(&mut self) {
+    fn update_longest_gap(&mut self) {
         let gap = self.last.map(|last| last.elapsed()).unwrap_or_default();
         self.tally.longest_gap = self.tally.longest_gap.max(gap);
     }

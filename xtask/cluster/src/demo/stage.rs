@@ -34,16 +34,16 @@ const AVAILABLE_WITHIN: Duration = Duration::from_mins(5);
 const BELAY_NAMESPACE: &str = "belay-system";
 
 /// The cluster, namespace and tools that the demo uses.
-pub(super) struct Stage {
+pub(super) struct Environment {
     namespace: String,
     client: Client,
     tools: Tools,
-    place: Place,
+    place: ClusterKind,
 }
 
-enum Place {
-    Own { cluster: Cluster, namespace: Namespace },
-    Foreign { runtime: Runtime, image: Option<String>, web_image: String, web_port: u16 },
+enum ClusterKind {
+    Local { cluster: Cluster, namespace: Namespace },
+    Existing { runtime: Runtime, image: Option<String>, web_image: String, web_port: u16 },
 }
 
 /// kubectl and Helm for a cluster.
@@ -55,30 +55,30 @@ struct Tools {
 }
 
 /// The state of the demo's workload at one moment.
-pub(super) struct Seen {
+pub(super) struct WorkloadState {
     pub(super) pods: Vec<PodInfo>,
     pub(super) holds: Vec<Value>,
-    pub(super) slot: Value,
+    pub(super) restart_annotation: Value,
 }
 
-impl Seen {
+impl WorkloadState {
     /// Returns whether exactly one pod exists, it is ready, and all holds are completed.
-    pub(super) fn is_whole(&self) -> bool {
+    pub(super) fn is_settled(&self) -> bool {
         let completed = self.holds.iter().all(|hold| hold["status"]["phase"] == "Completed");
         completed && self.pods.len() == 1 && self.pods.iter().all(|pod| pod.ready && !pod.terminating)
     }
 }
 
-impl Stage {
+impl Environment {
     /// Starts or connects to the cluster, and creates the demo's namespace.
-    pub(super) fn set(args: &DemoArgs) -> anyhow::Result<Self> {
+    pub(super) fn set_up(args: &DemoArgs) -> anyhow::Result<Self> {
         match &args.kubeconfig {
-            None => Self::own(),
-            Some(kubeconfig) => Self::foreign(args, kubeconfig),
+            None => Self::start_local(),
+            Some(kubeconfig) => Self::connect(args, kubeconfig),
         }
     }
 
-    fn own() -> anyhow::Result<Self> {
+    fn start_local() -> anyhow::Result<Self> {
         let began = Instant::now();
         println!("Starting a control plane: etcd, kube-apiserver, kube-controller-manager, kube-scheduler.");
         let cluster = Cluster::start_with(Programs::ready_made()?, Options::default())?;
@@ -97,10 +97,10 @@ impl Stage {
         };
         let client = cluster.client();
         let name = namespace.name().to_owned();
-        Ok(Self { namespace: name, client, tools, place: Place::Own { cluster, namespace } })
+        Ok(Self { namespace: name, client, tools, place: ClusterKind::Local { cluster, namespace } })
     }
 
-    fn foreign(args: &DemoArgs, kubeconfig: &Path) -> anyhow::Result<Self> {
+    fn connect(args: &DemoArgs, kubeconfig: &Path) -> anyhow::Result<Self> {
         let runtime = Runtime::new().context("cannot start a runtime")?;
         let (kubectl, helm) = match (which("kubectl"), which("helm")) {
             (Some(kubectl), Some(helm)) => (kubectl, helm),
@@ -129,7 +129,7 @@ impl Stage {
             ensure!(open.count() >= 2, "the demo needs at least two schedulable nodes");
             anyhow::Ok(client)
         })?;
-        let place = Place::Foreign {
+        let place = ClusterKind::Existing {
             runtime,
             image: args.image.clone(),
             web_image: args.web_image.clone(),
@@ -144,15 +144,15 @@ impl Stage {
 
     pub(super) fn block_on<F: Future>(&self, future: F) -> F::Output {
         match &self.place {
-            Place::Own { cluster, .. } => cluster.block_on(future),
-            Place::Foreign { runtime, .. } => runtime.block_on(future),
+            ClusterKind::Local { cluster, .. } => cluster.block_on(future),
+            ClusterKind::Existing { runtime, .. } => runtime.block_on(future),
         }
     }
 
     fn kubectl(&self, args: &[&str]) -> Tool {
         match &self.place {
-            Place::Own { cluster, .. } => cluster.kubectl(args),
-            Place::Foreign { .. } => self.tools.tool(&self.tools.kubectl, args),
+            ClusterKind::Local { cluster, .. } => cluster.kubectl(args),
+            ClusterKind::Existing { .. } => self.tools.tool(&self.tools.kubectl, args),
         }
     }
 
@@ -165,16 +165,16 @@ impl Stage {
     }
 
     /// Creates the Deployment and its Service, and waits until the Deployment is available.
-    pub(super) async fn workload(&self) -> anyhow::Result<()> {
+    pub(super) async fn create_workload(&self) -> anyhow::Result<()> {
         println!("Creating a single-replica Deployment: ready after {STARTS_IN} s, preStop sleep of {PRE_STOP} s.");
         match &self.place {
-            Place::Own { namespace, .. } => {
+            ClusterKind::Local { namespace, .. } => {
                 let starts = Duration::from_secs(u64::from(STARTS_IN));
                 let web = namespace.web(WORKLOAD).ready_after(starts).pre_stop(i64::from(PRE_STOP)).create().await?;
                 web.available(AVAILABLE_WITHIN).await?;
             }
-            Place::Foreign { web_image, web_port, .. } => {
-                self.apply(&foreign_workload(web_image, *web_port)).await?;
+            ClusterKind::Existing { web_image, web_port, .. } => {
+                self.apply(&workload_manifest(web_image, *web_port)).await?;
                 let deployments: Api<Deployment> = Api::namespaced(self.client.clone(), &self.namespace);
                 eventually("the web server to be available", AVAILABLE_WITHIN, async || {
                     let status = deployments.get(WORKLOAD).await?.status.unwrap_or_default();
@@ -191,13 +191,13 @@ impl Stage {
     pub(super) async fn install_belay(&self) -> anyhow::Result<()> {
         let began = Instant::now();
         match &self.place {
-            Place::Own { cluster, .. } => {
+            ClusterKind::Local { cluster, .. } => {
                 println!(
                     "Building Belay (slow the first time), then: helm install belay charts/belay -n {BELAY_NAMESPACE}"
                 );
                 cluster.belay().await?;
             }
-            Place::Foreign { image, .. } => {
+            ClusterKind::Existing { image, .. } => {
                 let found = self
                     .tools
                     .tool(&self.tools.kubectl, &["get", "crd", "handoverpolicies.belay.dev"])
@@ -245,23 +245,25 @@ impl Stage {
     }
 
     /// Returns the Deployment's ready pod.
-    pub(super) async fn victim(&self) -> anyhow::Result<PodInfo> {
-        let seen = self.seen().await?;
+    pub(super) async fn ready_pod(&self) -> anyhow::Result<PodInfo> {
+        let seen = self.observe().await?;
         let mut serving = seen.pods.into_iter().filter(|pod| pod.ready && !pod.terminating);
         serving.next().context("the Deployment has no ready pod")
     }
 
     pub(super) async fn requests(&self) -> anyhow::Result<Requests> {
         Ok(match &self.place {
-            Place::Own { namespace, .. } => Requests::Endpoints(namespace.load(WORKLOAD, RATE).await?),
-            Place::Foreign { .. } => Requests::Proxy(Proxied::start(self.client.clone(), &self.namespace, WORKLOAD)),
+            ClusterKind::Local { namespace, .. } => Requests::Endpoints(namespace.load(WORKLOAD, RATE).await?),
+            ClusterKind::Existing { .. } => {
+                Requests::Proxy(Proxied::start(self.client.clone(), &self.namespace, WORKLOAD))
+            }
         })
     }
 
     /// Starts `kubectl drain`. On an existing cluster, it evicts only the demo's pods.
     pub(super) async fn drain(&self, node: &str) -> anyhow::Result<Running> {
         let mut args = vec!["drain", node, "--ignore-daemonsets", "--delete-emptydir-data"];
-        if matches!(self.place, Place::Foreign { .. }) {
+        if matches!(self.place, ClusterKind::Existing { .. }) {
             args.push("--pod-selector=app=web");
         }
         self.kubectl(&args).start().await
@@ -272,10 +274,10 @@ impl Stage {
     }
 
     /// Reads the current state of the workload.
-    pub(super) async fn seen(&self) -> anyhow::Result<Seen> {
+    pub(super) async fn observe(&self) -> anyhow::Result<WorkloadState> {
         let pods = match &self.place {
-            Place::Own { namespace, .. } => Workload::of(namespace, WORKLOAD).pods().await?,
-            Place::Foreign { .. } => {
+            ClusterKind::Local { namespace, .. } => Workload::named(namespace, WORKLOAD).pods().await?,
+            ClusterKind::Existing { .. } => {
                 let api: Api<Pod> = Api::namespaced(self.client.clone(), &self.namespace);
                 let mut pods: Vec<_> = api.list(&ListParams::default()).await?.into_iter().map(PodInfo::from).collect();
                 pods.sort_by(|a, b| a.name.cmp(&b.name));
@@ -291,7 +293,7 @@ impl Stage {
         let deployments: Api<Deployment> = Api::namespaced(self.client.clone(), &self.namespace);
         let deployment = serde_json::to_value(deployments.get(WORKLOAD).await?)?;
         let slot = deployment["spec"]["template"]["metadata"]["annotations"]["belay.dev/restart"].clone();
-        Ok(Seen { pods, holds, slot })
+        Ok(WorkloadState { pods, holds, restart_annotation: slot })
     }
 
     fn objects(&self, kind: &str, plural: &str) -> Api<DynamicObject> {
@@ -301,10 +303,10 @@ impl Stage {
     }
 
     /// Prints commands to try, and waits for Ctrl-C.
-    pub(super) fn invite(&self) {
+    pub(super) fn wait_for_user(&self) {
         let kubectl =
             which("kubectl").map_or_else(|| self.tools.kubectl.display().to_string(), |_| "kubectl".to_owned());
-        let node = self.block_on(self.victim()).map_or_else(|_| "NODE".to_owned(), |pod| pod.node);
+        let node = self.block_on(self.ready_pod()).map_or_else(|_| "NODE".to_owned(), |pod| pod.node);
         let namespace = &self.namespace;
         println!("\nThe cluster is still running. To drain the node again and watch, use two other terminals:\n");
         println!("  export KUBECONFIG={}", self.tools.kubeconfig.display());
@@ -321,8 +323,8 @@ impl Stage {
     }
 
     /// Removes what the demo created. A local cluster stops when the process exits.
-    pub(super) fn clear(self) {
-        if let Place::Foreign { image, .. } = &self.place {
+    pub(super) fn clean_up(self) {
+        if let ClusterKind::Existing { image, .. } = &self.place {
             let cleared = self.block_on(async {
                 self.kubectl(&["delete", "namespace", &self.namespace]).ok().await?;
                 if image.is_some() {
@@ -344,7 +346,7 @@ impl Tools {
     }
 }
 
-fn foreign_workload(image: &str, port: u16) -> Value {
+fn workload_manifest(image: &str, port: u16) -> Value {
     let labels = json!({"app": WORKLOAD});
     let container = json!({
         "name": "web",

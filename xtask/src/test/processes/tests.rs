@@ -3,7 +3,7 @@ use std::process::Command;
 use super::*;
 
 #[test]
-fn a_process_is_found_by_its_mark() {
+fn process_is_found_by_environment_variable() {
     let mark = format!("{RUN}=test-of-{}", std::process::id());
     let (name, value) = mark.split_once('=').unwrap();
     assert_eq!(marked_processes(&mark), [] as [String; 0]);

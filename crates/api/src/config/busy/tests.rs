@@ -62,7 +62,7 @@ fn parse(extra: &str) -> Result<Config, ConfigError> {
     Config::parse(Path::new("config.yaml"), &format!("{MINIMAL}{extra}\n"))
 }
 
-fn compiled(extra: &str) -> Compiled {
+fn compiled(extra: &str) -> CompiledRules {
     parse(extra).expect("valid configuration").busy_hints.compile().expect("parsed rules compile")
 }
 
@@ -83,9 +83,9 @@ fn busy_when(expression: &str, rest: &str) -> String {
 }
 
 /// A test case: its name, the invalid configuration, and the substrings expected in the error.
-type Wrong<'a> = (&'a str, String, &'a [&'a str]);
+type ErrorCase<'a> = (&'a str, String, &'a [&'a str]);
 
-fn assert_told(table: &[Wrong<'_>]) {
+fn assert_errors(table: &[ErrorCase<'_>]) {
     for (name, text, expected) in table {
         let error = parse(text).map(|_| ()).expect_err(name).to_string();
         for word in *expected {
@@ -95,7 +95,7 @@ fn assert_told(table: &[Wrong<'_>]) {
 }
 
 #[test]
-fn without_a_word_about_them_busy_hints_are_off_and_nothing_is_governed() {
+fn busy_hints_are_disabled_by_default() {
     let (rules, selects) = compiled("");
     assert!(rules.is_empty() && selects.is_empty());
     // A disabled section can be incomplete, because the chart always renders `rules`.
@@ -104,7 +104,7 @@ fn without_a_word_about_them_busy_hints_are_off_and_nothing_is_governed() {
 }
 
 #[test]
-fn what_a_rule_leaves_out_has_the_documented_default() {
+fn omitted_rule_keys_use_documented_defaults() {
     let (rules, selects) = compiled(&busy_when("true", ""));
     let expected = RuleSpec {
         name: "one".into(),
@@ -133,7 +133,7 @@ fn what_a_rule_leaves_out_has_the_documented_default() {
 }
 
 #[test]
-fn every_key_of_a_rule_reaches_the_decision() {
+fn every_rule_key_is_copied_to_rule_spec() {
     let (rules, selects) = compiled(FULL);
     let expected = RuleSpec {
         name: "runner".into(),
@@ -183,7 +183,7 @@ fn every_key_of_a_rule_reaches_the_decision() {
 }
 
 #[test]
-fn every_preset_of_the_chart_is_read_and_compiles() {
+fn every_chart_preset_parses_and_compiles() {
     for (name, preset) in PRESETS {
         let indented = preset.replace('\n', "\n    ");
         let config = parse(&format!("busyHints:\n  enabled: true\n  rules:\n    {indented}"))
@@ -194,12 +194,12 @@ fn every_preset_of_the_chart_is_read_and_compiles() {
 }
 
 #[test]
-fn a_wrong_rule_is_told_by_key_and_fix() {
+fn invalid_rule_error_includes_key_and_fix() {
     let good = "states: [{state: Busy, when: 'true'}]";
     let with = |rest: &str| busy_when("true", &format!(", {rest}"));
     let named = |name: &str| rules(&[&format!("name: {name}, podSelector: {{matchLabels: {{a: b}}}}, {good}")]);
     let selecting = |selector: &str| rules(&[&format!("name: one, podSelector: {selector}, {good}")]);
-    let table: &[Wrong<'_>] = &[
+    let table: &[ErrorCase<'_>] = &[
         ("an unknown key", "busyHints: {enable: true}".into(), &["enable", "enabled"]),
         ("an unknown key of a rule", with("debounce: 5s"), &["debounce", "idleDebounce"]),
         ("an unknown hint", with("hints: {kured: true}"), &["kured", "busyLabel"]),
@@ -247,17 +247,17 @@ fn a_wrong_rule_is_told_by_key_and_fix() {
             &["rule one", "eviction.idle", "DeleteOwner", "through"],
         ),
     ];
-    assert_told(table);
+    assert_errors(table);
 }
 
 #[test]
-fn a_word_that_the_api_server_cannot_know_is_told_by_key_and_fix() {
+fn invalid_selector_or_owner_error_includes_key_and_fix() {
     let with = |rest: &str| busy_when("true", &format!(", {rest}"));
     let selecting = |expression: &str| {
         let selector = format!("podSelector: {{matchExpressions: [{{{expression}}}]}}");
         rules(&[&format!("name: one, {selector}, states: [{{state: Busy, when: 'true'}}]")])
     };
-    let table: &[Wrong<'_>] = &[
+    let table: &[ErrorCase<'_>] = &[
         (
             "an operator that does not exist",
             selecting("key: a, operator: Is, values: [b]"),
@@ -297,11 +297,11 @@ fn a_word_that_the_api_server_cannot_know_is_told_by_key_and_fix() {
             &["rule one", "linkedPods.labelKey", "runner pod", "label"],
         ),
     ];
-    assert_told(table);
+    assert_errors(table);
 }
 
 #[test]
-fn a_wrong_expression_is_told_by_rule_state_and_place() {
+fn expression_error_includes_rule_state_and_position() {
     let table: &[(&str, &str, &str, &str)] = &[
         ("what is not CEL", "pod.status.phase ==", "", "rule one: states[0] (Busy): line 1, column"),
         (
@@ -322,7 +322,12 @@ fn a_wrong_expression_is_told_by_rule_state_and_place() {
             "",
             "rule one: states[0] (Busy): line 1, column 7: unknown function endswith",
         ),
-        ("a string constant", "'busy'", "", "rule one: states[0] (Busy): expression is a constant that is not a boolean"),
+        (
+            "a string constant",
+            "'busy'",
+            "",
+            "rule one: states[0] (Busy): expression is a constant that is not a boolean",
+        ),
     ];
     for (name, expression, rest, expected) in table {
         let error = parse(&busy_when(expression, rest)).map(|_| ()).expect_err(name).to_string();

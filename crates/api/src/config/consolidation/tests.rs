@@ -13,7 +13,7 @@ fn parse(section: &str) -> Result<Consolidation, String> {
 }
 
 #[test]
-fn each_word_has_its_meaning() {
+fn every_key_is_copied_to_options() {
     let read = parse(
         "{coverage: NodePoolAZ, isolation: NodePoolAZStrict, destinations: NodePool, deadline: 5s,
           preferences: Ignore, spotToSpot: true,
@@ -26,13 +26,13 @@ fn each_word_has_its_meaning() {
     assert_eq!(options.isolation, Isolation::NodePoolAzStrict);
     assert_eq!(options.destinations, Destinations::NodePool);
     assert_eq!(options.zone_budgets.len(), 2);
-    let rules = read.rules(Options::default());
+    let rules = read.simulation_options(Options::default());
     assert_eq!((rules.preferences, rules.spot_to_spot), (Preferences::Ignore, true));
     assert_eq!(parse("{}").unwrap(), Consolidation::default());
 }
 
 #[test]
-fn a_wrong_value_is_told_by_its_key() {
+fn invalid_value_error_includes_key() {
     for (section, words) in [
         ("{coverage: Pool}", "NodePoolAZ"),
         ("{deadline: 0s}", "consolidation.deadline"),
@@ -47,7 +47,7 @@ fn a_wrong_value_is_told_by_its_key() {
 }
 
 #[test]
-fn a_file_for_plans_alone_needs_nothing_else_and_its_mistakes_are_told() {
+fn standalone_section_is_parsed_and_validated() {
     let parse = |text: &str| Consolidation::parse(std::path::Path::new("plan.yaml"), text);
     let coverage = parse("consolidation: {coverage: NodePool}\n").unwrap().coverage;
     assert_eq!(coverage, CoverageConfig::NodePool);
@@ -57,7 +57,7 @@ fn a_file_for_plans_alone_needs_nothing_else_and_its_mistakes_are_told() {
 }
 
 #[test]
-fn helm_values_are_read_for_what_a_plan_needs_of_them() {
+fn section_is_parsed_from_helm_values() {
     let values = "image: {tag: x}\nconsolidation:\n  mode: Off\n  isolation: None\n  coverage:\n  zoneBudgets: [{nodePool: a, nodes: 1}]";
     let budget = ZoneBudgetConfig { node_pool: "a".to_owned(), zone: None, nodes: "1".to_owned() };
     let expected = Consolidation { zone_budgets: vec![budget], ..Consolidation::default() };
@@ -65,7 +65,7 @@ fn helm_values_are_read_for_what_a_plan_needs_of_them() {
 }
 
 #[test]
-fn off_means_the_same_with_and_without_quotation_marks() {
+fn mode_off_parses_quoted_and_unquoted() {
     use ConsolidationMode::{Advise, Execute, Off};
     for (word, mode) in [("Off", Off), ("'Off'", Off), ("false", Off), ("Advise", Advise), ("Execute", Execute)] {
         assert_eq!(parse(&format!("{{mode: {word}}}")).unwrap().mode, mode, "{word}");

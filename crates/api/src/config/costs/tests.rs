@@ -14,7 +14,7 @@ webhookConfigurations: {{validating: belay, mutating: belay}}
 }
 
 #[test]
-fn what_is_left_out_has_the_documented_default() {
+fn omitted_keys_use_documented_defaults() {
     let documented = parse(
         "deletionCost:
   enabled: false
@@ -30,11 +30,11 @@ fn what_is_left_out_has_the_documented_default() {
         assert_eq!(parse(keys).unwrap(), documented, "{keys:?}");
     }
     assert_eq!(documented.options(), Options::default(), "same defaults as the decide crate");
-    assert_eq!(documented.stand_down(), SignedDuration::from_mins(10));
+    assert_eq!(documented.initial_pause(), SignedDuration::from_mins(10));
 }
 
 #[test]
-fn every_key_reaches_what_decides() {
+fn every_key_is_copied_to_options() {
     let costs = parse(
         "deletionCost:
   enabled: true
@@ -48,7 +48,7 @@ fn every_key_reaches_what_decides() {
     .unwrap();
     assert!(costs.enabled);
     assert_eq!(costs.writes_per_second, 3);
-    assert_eq!(costs.stand_down(), SignedDuration::from_mins(90));
+    assert_eq!(costs.initial_pause(), SignedDuration::from_mins(90));
     let pools = ["default", "spot"].into_iter().map(Into::into).collect();
     let expected =
         Options { max_nodes: 7, pools: Some(pools), span_zones: true, settle: SignedDuration::from_secs(90) };
@@ -56,7 +56,7 @@ fn every_key_reaches_what_decides() {
 }
 
 #[test]
-fn a_value_is_taken_up_to_its_bounds_and_refused_beyond_them_by_its_key() {
+fn only_values_within_bounds_are_accepted() {
     let table: [(&str, &[&str], &[&str]); 4] = [
         ("maxNodes", &["1", "500"], &["0", "501", "-1", "many"]),
         ("settlePeriod", &["1s", "60m"], &["0s", "1h1s", "-5m", "300", "soon"]),

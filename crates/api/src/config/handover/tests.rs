@@ -1,8 +1,8 @@
 use crate::config::Config;
-use crate::testing::NEEDED;
+use crate::testing::REQUIRED_KEYS;
 
 #[test]
-fn a_wrong_value_is_told_by_key_and_reason() {
+fn invalid_value_error_includes_key_and_reason() {
     let table: &[(&str, &[&str])] = &[
         ("{scale: {abandonAfter: 4m29s}}", &["evictionHold.scale.abandonAfter", "4m30s", "Cluster Autoscaler"]),
         ("{scale: {abandonAfter: 6}}", &["6", "10m"]),
@@ -12,7 +12,7 @@ fn a_wrong_value_is_told_by_key_and_reason() {
         ("{defaultPolicy: {trigger: OnWhim}}", &["OnWhim", "OnDoom"]),
     ];
     for (text, expected) in table {
-        let parsed = Config::parse("config.yaml".as_ref(), &format!("{NEEDED}evictionHold: {text}\n"));
+        let parsed = Config::parse("config.yaml".as_ref(), &format!("{REQUIRED_KEYS}evictionHold: {text}\n"));
         let error = parsed.expect_err(text).to_string();
         for word in *expected {
             assert!(error.contains(word), "{text}: {error:?} lacks {word:?}");

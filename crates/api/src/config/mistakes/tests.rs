@@ -20,7 +20,7 @@ fn when(expression: &str) -> Value {
 }
 
 #[test]
-fn a_rule_that_cannot_do_what_was_meant_is_read_and_its_one_mistake_named() {
+fn faulty_rule_parses_and_reports_one_mistake() {
     let table = [
         (
             when("has(pod.stauts) && pod.stauts.phase == 'Running'"),
@@ -35,7 +35,10 @@ fn a_rule_that_cannot_do_what_was_meant_is_read_and_its_one_mistake_named() {
         (when("pod.metadata.name"), "pod.metadata.name is a string, but must be a boolean"),
         (when("has(pod.spec) && pod.metadata.labels['busy']"), "is a string, but must be a boolean"),
         (when("pod.status.conditions.filter(c, c.type == 'Ready')[0].stauts == 'True'"), "did you mean status?"),
-        (when("has(pod.metadata.labels.busy) ? pod.metadata.labels.busy : false"), "is a string, but must be a boolean"),
+        (
+            when("has(pod.metadata.labels.busy) ? pod.metadata.labels.busy : false"),
+            "is a string, but must be a boolean",
+        ),
         (when("'runner' in pod.spec.containers"), "a string and an object"),
         (when("pod.status.phase in 'Running'"), "must be a list or map"),
         (when("pod.status.conditions['Ready'].status == 'True'"), "exists()"),
@@ -76,7 +79,7 @@ fn a_rule_that_cannot_do_what_was_meant_is_read_and_its_one_mistake_named() {
 }
 
 #[test]
-fn what_may_be_right_is_no_mistake() {
+fn plausible_expressions_report_no_mistakes() {
     let schemas = Schemas::built_in();
     for expression in [
         "has(pod.metadata.labels.anything) && int(pod.metadata.labels.anything) > 0.5",
@@ -98,7 +101,7 @@ fn what_may_be_right_is_no_mistake() {
 }
 
 #[test]
-fn the_fields_of_a_custom_owner_are_checked_where_its_schema_was_read() {
+fn custom_owner_fields_are_checked_if_schema_is_known() {
     let mut read = Schemas::built_in();
     let status = json!({"type": "object", "properties": {"task": {"type": "string"},
         "free": {"type": "object", "properties": {}, "x-kubernetes-preserve-unknown-fields": true}}});

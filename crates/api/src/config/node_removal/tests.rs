@@ -3,17 +3,17 @@
 use jiff::SignedDuration;
 
 use crate::config::Config;
-use crate::testing::{self, NEEDED};
+use crate::testing::{self, REQUIRED_KEYS};
 
 #[test]
-fn a_configuration_that_says_nothing_waits_half_a_minute_and_takes_no_soft_signal() {
+fn default_is_30s_stability_without_soft_signals() {
     let doom = testing::config("").eviction_hold.doom;
     assert_eq!((doom.stability(), doom.soft_signals), (SignedDuration::from_secs(30), false));
     assert_eq!(doom.signals(), belay_decide::node_removal::Signals::default());
 }
 
 #[test]
-fn taints_and_conditions_of_ones_own_are_signals() {
+fn custom_taints_and_conditions_are_signals() {
     let doom = testing::config(
         "evictionHold:
   doom:
@@ -33,7 +33,7 @@ fn taints_and_conditions_of_ones_own_are_signals() {
 }
 
 #[test]
-fn a_wrong_signal_is_told_by_key_and_fix() {
+fn invalid_signal_error_includes_key_and_fix() {
     let table: &[(&str, &[&str])] = &[
         ("signalStability: 0s", &["evictionHold.doom.signalStability", "1s to 10m"]),
         ("signalStability: 11m", &["evictionHold.doom.signalStability", "1s to 10m"]),
@@ -51,7 +51,7 @@ fn a_wrong_signal_is_told_by_key_and_fix() {
         ("softSignal: true", &["softSignal", "softSignals"]),
     ];
     for (extra, expected) in table {
-        let text = format!("{NEEDED}evictionHold: {{doom: {{{extra}}}}}\n");
+        let text = format!("{REQUIRED_KEYS}evictionHold: {{doom: {{{extra}}}}}\n");
         let error = Config::parse("config.yaml".as_ref(), &text).expect_err(extra).to_string();
         for word in *expected {
             assert!(error.contains(word), "{extra}: {error:?} lacks {word:?}");

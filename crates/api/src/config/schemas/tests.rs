@@ -9,11 +9,13 @@ fn kind<K: JsonSchema + k8s_openapi::Resource>(generator: &mut SchemaGenerator) 
 }
 
 /// Removes the parts of a schema that no check reads.
-fn lean(schema: &Value) -> Value {
+fn strip_unused(schema: &Value) -> Value {
     let Some(schema) = schema.as_object() else { return schema.clone() };
     let kept = schema.iter().filter_map(|(key, value)| match key.as_str() {
-        "properties" => Some((key, value.as_object()?.iter().map(|(name, field)| (name, lean(field))).collect())),
-        "type" | "$ref" | "items" | "additionalProperties" => Some((key, lean(value))),
+        "properties" => {
+            Some((key, value.as_object()?.iter().map(|(name, field)| (name, strip_unused(field))).collect()))
+        }
+        "type" | "$ref" | "items" | "additionalProperties" => Some((key, strip_unused(value))),
         _ => None,
     });
     let mut kept: Value = kept.collect();
@@ -22,7 +24,7 @@ fn lean(schema: &Value) -> Value {
 }
 
 #[test]
-fn the_built_in_schemas_are_those_of_the_api_types() {
+fn built_in_schemas_match_api_types() {
     let generator = &mut SchemaGenerator::default();
     let metadata = generator.subschema_for::<ObjectMeta>();
     let mut all = BTreeMap::from([
@@ -40,7 +42,7 @@ fn the_built_in_schemas_are_those_of_the_api_types() {
         kind::<batch::v1::Job>(generator),
     ]);
     all.extend(generator.definitions().clone());
-    let lines: Vec<_> = all.iter().map(|(name, schema)| format!("{}: {}", json!(name), lean(schema))).collect();
+    let lines: Vec<_> = all.iter().map(|(name, schema)| format!("{}: {}", json!(name), strip_unused(schema))).collect();
     let expected = format!("{{\n{}\n}}\n", lines.join(",\n"));
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         return std::fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/src/config/schemas.json"), expected).unwrap();

@@ -7,31 +7,33 @@ fn node(labels: &Value, taints: &Value) -> DynamicObject {
 }
 
 #[test]
-fn the_taints_of_others_stay_as_they_are_and_nothing_is_written_twice() {
+fn taint_patch_preserves_other_taints_and_is_idempotent() {
     let theirs = json!({"key": "karpenter.sh/disrupted", "effect": "NoExecute", "timeAdded": "2026-01-01T00:00:00Z"});
     let (without, with) = (json!([theirs]), json!([theirs, {"key": CONSOLIDATING, "effect": "NoSchedule"}]));
-    let written =
-        |has: &Value, is_wanted| taints(&node(&json!({}), has), is_wanted).map(|patch| patch["spec"]["taints"].clone());
+    let written = |has: &Value, is_wanted| {
+        taint_patch(&node(&json!({}), has), is_wanted).map(|patch| patch["spec"]["taints"].clone())
+    };
     assert_eq!((written(&without, true), written(&with, true)), (Some(with.clone()), None));
     assert_eq!((written(&with, false), written(&without, false)), (Some(without.clone()), None));
 }
 
 #[test]
-fn do_not_disrupt_goes_with_the_label_only_where_belay_added_it() {
-    let annotations = |labels: Value| Some(unlabelled(&node(&labels, &json!([])))?["metadata"]["annotations"].clone());
+fn do_not_disrupt_is_removed_only_if_belay_added_it() {
+    let annotations =
+        |labels: Value| Some(unlabel_patch(&node(&labels, &json!([])))?["metadata"]["annotations"].clone());
     assert_eq!(annotations(json!({REPLACEMENT: "do-not-disrupt"})), Some(json!({DO_NOT_DISRUPT: null})));
     assert_eq!(annotations(json!({REPLACEMENT: "true"})), Some(Value::Null));
     assert_eq!(annotations(json!({})), None);
 }
 
 #[tokio::test]
-async fn a_node_that_cannot_be_untainted_keeps_the_record_and_no_other_node() {
+async fn rejected_untaint_keeps_record_but_untaints_other_nodes() {
     let plan =
         ObjectRef { namespace: String::new(), name: "cluster".into(), uid: "u".into(), resource_version: "1".into() };
     let untaint = |node: &str| Action::Untaint { node: node.to_owned() };
     let actions = [untaint("a"), untaint("b"), Action::Record { plan, execution: None }];
     let mut tried = Vec::new();
-    let result = in_order(&actions, |action| {
+    let result = perform_in_order(&actions, |action| {
         let (_, name) = target(action);
         tried.push(name);
         let refusal = ApplyError::Refused { object: name.to_owned(), message: "no".to_owned() };

@@ -1,5 +1,5 @@
 use belay_decide::cost::cluster::{Labels, Selects};
-use belay_decide::cost::{CostOwner, CostPod, Keep, Options, Protection, Readiness, SetView, Verdict};
+use belay_decide::cost::{CostOwner, CostPod, KeepReason, Options, Protection, Readiness, SetView, Verdict};
 use belay_decide::view::{NodeView, PodPhase};
 use futures::FutureExt as _;
 use jiff::SignedDuration;
@@ -21,7 +21,7 @@ fn node(at: usize) -> NodeFacts {
         drifted: false,
         planned: false,
         keep: None,
-        stood_down: false,
+        paused: false,
     }
 }
 
@@ -64,7 +64,7 @@ fn set(at: usize) -> KnownSet {
         uid: format!("set{at}").into(),
         replicas: 2,
         constraints: Vec::new(),
-        stood_down: false,
+        paused: false,
     };
     KnownSet { set, deployment: None }
 }
@@ -90,12 +90,12 @@ fn claim(at: usize) -> Claim {
 }
 
 fn pool(at: usize) -> Pool {
-    Pool { name: format!("pool{at}").into(), is_still: true }
+    Pool { name: format!("pool{at}").into(), never_consolidates: true }
 }
 
 /// Returns a cache with three nodes and three pods.
-fn filled() -> Costs {
-    let costs = Costs::new(Cluster::new(Options::default(), SignedDuration::from_mins(10)));
+fn filled() -> DeletionCostCache {
+    let costs = DeletionCostCache::new(Cluster::new(Options::default(), SignedDuration::from_mins(10)));
     costs.write(|cluster| {
         for at in 1..=3 {
             cluster.put_node(node(at));
@@ -105,13 +105,17 @@ fn filled() -> Costs {
     costs
 }
 
-fn empty() -> Costs {
-    Costs::new(Cluster::new(Options::default(), SignedDuration::from_mins(10)))
+fn empty() -> DeletionCostCache {
+    DeletionCostCache::new(Cluster::new(Options::default(), SignedDuration::from_mins(10)))
 }
 
 /// Asserts that each watch event for one kind updates the cache and sends one notification.
-fn shows<V: Send>(what: &str, costs: &Costs, make: impl Fn(usize) -> V, is_seen: impl Fn(&Cluster, usize) -> bool)
-where
+fn assert_sink_updates_cache<V: Send>(
+    what: &str,
+    costs: &DeletionCostCache,
+    make: impl Fn(usize) -> V,
+    is_seen: impl Fn(&Cluster, usize) -> bool,
+) where
     CostSink: Sink<V>,
 {
     let mut sink = CostSink(Some(costs.clone()));
@@ -138,29 +142,33 @@ where
 }
 
 #[test]
-fn what_each_watch_brings_and_takes_shows_in_the_cache_and_is_told() {
+fn watch_events_update_cache_and_notify() {
     let is_blocked = |cluster: &Cluster, at: usize| {
         let verdict = cluster.ranking().verdict(&format!("n{at}"));
         matches!(verdict, Some(Verdict::Protected(Protection::Budget { .. })))
     };
     let of_node = |cluster: &Cluster, at: usize| cluster.node(&format!("n{at}")).cloned();
-    shows("nodes", &empty(), node, |cluster, at| of_node(cluster, at).is_some());
-    shows("pods", &empty(), pod, |cluster, at| cluster.known_set_of("shop", &format!("web-{at}")).is_some());
-    shows("ReplicaSets", &empty(), set, |cluster, at| cluster.set(&format!("set{at}")).is_some());
-    shows("budgets", &filled(), budget, is_blocked);
-    shows("NodeClaims", &filled(), claim, |cluster, at| of_node(cluster, at).is_some_and(|node| node.drifted));
+    assert_sink_updates_cache("nodes", &empty(), node, |cluster, at| of_node(cluster, at).is_some());
+    assert_sink_updates_cache("pods", &empty(), pod, |cluster, at| {
+        cluster.known_set_of("shop", &format!("web-{at}")).is_some()
+    });
+    assert_sink_updates_cache("ReplicaSets", &empty(), set, |cluster, at| cluster.set(&format!("set{at}")).is_some());
+    assert_sink_updates_cache("budgets", &filled(), budget, is_blocked);
+    assert_sink_updates_cache("NodeClaims", &filled(), claim, |cluster, at| {
+        of_node(cluster, at).is_some_and(|node| node.drifted)
+    });
     let is_still =
-        |cluster: &Cluster, at| of_node(cluster, at).and_then(|node| node.keep) == Some(Keep::ConsolidationOff);
-    shows("NodePools", &filled(), pool, is_still);
+        |cluster: &Cluster, at| of_node(cluster, at).and_then(|node| node.keep) == Some(KeepReason::ConsolidationOff);
+    assert_sink_updates_cache("NodePools", &filled(), pool, is_still);
 }
 
 #[test]
-fn a_list_brings_what_changed_since_the_last() {
+fn relist_applies_changes() {
     let costs = filled();
     let mut sink = CostSink(Some(costs.clone()));
     let is = |ask: &dyn Fn(&Cluster) -> bool| costs.read(ask);
     sink.replace(vec![pool(1)]);
-    sink.replace(vec![Pool { is_still: false, ..pool(1) }]);
+    sink.replace(vec![Pool { never_consolidates: false, ..pool(1) }]);
     assert!(is(&|cluster| cluster.node("n1").unwrap().keep.is_none()));
     sink.replace(vec![claim(1)]);
     sink.replace(vec![Claim { node: Some("n2".into()), ..claim(1) }]);
@@ -181,7 +189,7 @@ fn a_list_brings_what_changed_since_the_last() {
 }
 
 #[test]
-fn a_pod_of_another_namespace_is_another_pod() {
+fn pods_are_keyed_by_namespace() {
     let costs = empty();
     let mut sink = CostSink(Some(costs.clone()));
     let mut other = pod(1);
@@ -195,7 +203,7 @@ fn a_pod_of_another_namespace_is_another_pod() {
 }
 
 #[tokio::test]
-async fn who_waits_for_a_change_is_told_of_one_that_came_before() {
+async fn changed_returns_for_an_earlier_change() {
     let costs = empty();
     CostSink(Some(costs.clone())).apply(node(1));
     costs.clone().changed().await;
@@ -226,9 +234,9 @@ impl Sink<u8> for Log {
 }
 
 #[test]
-fn of_two_caches_each_is_fed_what_is_for_it() {
+fn tee_sink_feeds_each_cache_its_own_objects() {
     let (first, second) = (Log::default(), Log::default());
-    let mut pair = Pair(first.clone(), second.clone());
+    let mut pair = TeeSink(first.clone(), second.clone());
     let both: [(Option<u8>, Option<u8>); 4] = [(Some(1), Some(11)), (Some(2), None), (None, Some(12)), (None, None)];
     pair.replace(both.to_vec());
     for one in both {

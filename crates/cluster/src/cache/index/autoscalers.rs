@@ -21,7 +21,7 @@ use crate::watch::Sink;
 #[derive(Default)]
 pub(super) struct Autoscalers {
     /// Autoscalers by scale target. A target rarely has more than one.
-    of: HashMap<WorkloadKey, Vec<AutoscalerView>>,
+    by_target: HashMap<WorkloadKey, Vec<AutoscalerView>>,
     /// Scale targets by autoscaler kind, namespace and name.
     targets: BTreeMap<(ScalerKind, Box<str>, Box<str>), Box<str>>,
 }
@@ -29,7 +29,7 @@ pub(super) struct Autoscalers {
 impl Autoscalers {
     /// Returns the autoscaler that governs this Deployment.
     pub(super) fn governing(&self, key: &WorkloadKey) -> Option<&AutoscalerView> {
-        let all = self.of.get(key)?.iter();
+        let all = self.by_target.get(key)?.iter();
         all.min_by_key(|one| (one.surge.is_none(), Reverse(one.scaler_kind), one.object.name.as_str()))
     }
 
@@ -39,7 +39,7 @@ impl Autoscalers {
         if let Some(view) = autoscaler.view {
             let target: Box<str> = view.target.as_str().into();
             let key = WorkloadKey { namespace: autoscaler.namespace.clone(), name: target.clone() };
-            self.of.entry(key).or_default().push(view);
+            self.by_target.entry(key).or_default().push(view);
             self.targets.insert((autoscaler.scaler_kind, autoscaler.namespace, autoscaler.name), target);
         }
         before
@@ -49,24 +49,24 @@ impl Autoscalers {
     fn take(&mut self, scaler_kind: ScalerKind, namespace: &str, name: &str) -> Option<AutoscalerView> {
         let target = self.targets.remove(&(scaler_kind, namespace.into(), name.into()))?;
         let key = WorkloadKey { namespace: namespace.into(), name: target };
-        let all = self.of.get_mut(&key)?;
+        let all = self.by_target.get_mut(&key)?;
         let at = all.iter().position(|one| one.scaler_kind == scaler_kind && one.object.name == name)?;
         let view = all.swap_remove(at);
         if all.is_empty() {
-            self.of.remove(&key);
+            self.by_target.remove(&key);
         }
         Some(view)
     }
 
     #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {
-        self.of.is_empty() && self.targets.is_empty()
+        self.by_target.is_empty() && self.targets.is_empty()
     }
 }
 
 impl Index {
     /// Returns the autoscaler of a deleted Deployment, if it still has a surge.
-    pub fn leftover(&self, key: &WorkloadKey) -> Option<AutoscalerView> {
+    pub fn orphaned_autoscaler(&self, key: &WorkloadKey) -> Option<AutoscalerView> {
         let state = self.state.read();
         let is_gone = get(&state.deployments, &key.namespace, &key.name).is_none();
         state.autoscalers.governing(key).filter(|autoscaler| is_gone && autoscaler.surge.is_some()).cloned()
@@ -75,7 +75,7 @@ impl Index {
 
 impl State {
     /// Records whether the workload has a surge. Call it after the Deployment or one of its autoscalers changes.
-    pub(super) fn note_surge(&mut self, key: &WorkloadKey) {
+    pub(super) fn update_surged(&mut self, key: &WorkloadKey) {
         let deployment = get(&self.deployments, &key.namespace, &key.name);
         let is_surged = deployment
             .is_some_and(|deployment| deployment.surge.is_some() || deployment.autoscaler_surge.is_some())
@@ -109,11 +109,11 @@ impl State {
     ) {
         for view in views {
             let key = WorkloadKey::new(&view.object.namespace, &view.target);
-            self.note_surge(&key);
+            self.update_surged(&key);
             if is_news {
                 touched.policies.push(key.namespace.clone());
             }
-            if is_news || self.surged.contains(&key) || self.holds_of.contains_key(&key) {
+            if is_news || self.surged.contains(&key) || self.holds_by_workload.contains_key(&key) {
                 touched.workloads.push(key);
             }
         }

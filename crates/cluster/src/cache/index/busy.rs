@@ -15,12 +15,12 @@ use jiff::Timestamp;
 
 pub use self::sinks::{BusyPodSink, LinkedSink, OwnerSink};
 use super::sinks::Affected;
-use super::{Index, Named, PodKey, State, forget, get, insert, remove};
-use crate::project::busy::Linked;
+use super::{Index, NamespacedMap, PodKey, State, get, insert, remove, remove_from_set};
+use crate::project::busy::LinkedPod;
 
-impl Linked {
+impl LinkedPod {
     /// Returns whether this linked pod applies to `pod`. An older one belongs to an earlier pod with the same name.
-    pub fn counts_for(&self, pod: &BusyPod) -> bool {
+    pub fn applies_to(&self, pod: &BusyPod) -> bool {
         !self.finished && self.created >= pod.created && self.name != pod.name
     }
 }
@@ -29,29 +29,29 @@ impl Linked {
 type ByUid<V> = HashMap<Box<str>, BTreeSet<V>>;
 
 #[derive(Default)]
-pub(super) struct Busy {
+pub(super) struct BusyIndex {
     /// Each pod's views, by the index of the rule that selects the pod. The first rule governs.
-    pods: Named<BTreeMap<usize, BusyPod>>,
+    pods: NamespacedMap<BTreeMap<usize, BusyPod>>,
     /// Governed pods by their controller.
-    pods_of: ByUid<PodKey>,
+    pods_by_controller: ByUid<PodKey>,
     /// Owners, including intermediate owners.
-    owners: HashMap<GroupKind, Named<Owner>>,
+    owners: HashMap<GroupKind, NamespacedMap<Owner>>,
     /// UIDs of owners that have a controller, by that controller.
     owned: ByUid<Box<str>>,
-    linked: HashMap<Box<str>, Named<Linked>>,
+    linked: HashMap<Box<str>, NamespacedMap<LinkedPod>>,
     /// Names of linked pods by label and the pod that they are linked to.
     linked_to: HashMap<(Box<str>, PodKey), BTreeSet<Box<str>>>,
     /// Names of non-handover holds, by held pod.
-    pub(super) holds_of: HashMap<PodKey, BTreeSet<Box<str>>>,
+    pub(super) holds_by_pod: HashMap<PodKey, BTreeSet<Box<str>>>,
     /// Pods that have Belay's hints, whether or not a rule governs them.
     pub(super) with_hints: BTreeSet<PodKey>,
 }
 
-impl Busy {
+impl BusyIndex {
     fn put_pod(&mut self, rule: usize, pod: BusyPod, touched: &mut Affected) {
         self.take_pod(rule, &pod, touched);
         if let Some(controller) = &pod.controller {
-            let pods = self.pods_of.entry(controller.uid.clone()).or_default();
+            let pods = self.pods_by_controller.entry(controller.uid.clone()).or_default();
             pods.insert(PodKey::new(&pod.namespace, &pod.name));
         }
         let (namespace, name) = (pod.namespace.clone(), pod.name.clone());
@@ -79,7 +79,7 @@ impl Busy {
             remove(&mut self.pods, &key.namespace, &key.name);
         }
         if let Some(controller) = gone {
-            forget(&mut self.pods_of, &controller.uid, key);
+            remove_from_set(&mut self.pods_by_controller, &controller.uid, key);
         }
     }
 
@@ -87,7 +87,7 @@ impl Busy {
     fn enqueue_pods_of_owner(&self, uid: &str, touched: &mut Affected) {
         let through = self.owned.get(uid).into_iter().flatten();
         for uid in through.map(|uid| &**uid).chain([uid]) {
-            touched.pods.extend(self.pods_of.get(uid).into_iter().flatten().cloned());
+            touched.pods.extend(self.pods_by_controller.get(uid).into_iter().flatten().cloned());
         }
     }
 
@@ -112,11 +112,11 @@ impl Busy {
         let Some(gone) = remove(owners, &owner.namespace, &owner.name) else { return };
         self.enqueue_pods_of_owner(&gone.uid, touched);
         if let Some(controller) = gone.controller {
-            forget(&mut self.owned, &controller.uid, &gone.uid);
+            remove_from_set(&mut self.owned, &controller.uid, &gone.uid);
         }
     }
 
-    fn put_linked(&mut self, label: &str, pod: Linked, touched: &mut Affected) {
+    fn put_linked(&mut self, label: &str, pod: LinkedPod, touched: &mut Affected) {
         if self.linked.get(label).and_then(|named| get(named, &pod.namespace, &pod.name)) == Some(&pod) {
             return;
         }
@@ -128,12 +128,12 @@ impl Busy {
         insert(self.linked.entry(label.into()).or_default(), &namespace, &name, pod);
     }
 
-    fn take_linked(&mut self, label: &str, pod: &Linked, touched: &mut Affected) {
+    fn take_linked(&mut self, label: &str, pod: &LinkedPod, touched: &mut Affected) {
         let Some(named) = self.linked.get_mut(label) else { return };
         // The label may have changed, so use the cached value.
         if let Some(gone) = remove(named, &pod.namespace, &pod.name) {
             let to = PodKey::new(&gone.namespace, &gone.to);
-            forget(&mut self.linked_to, &(label.into(), to.clone()), &gone.name);
+            remove_from_set(&mut self.linked_to, &(label.into(), to.clone()), &gone.name);
             touched.pods.push(to);
         }
     }
@@ -146,8 +146,8 @@ impl Busy {
         (owner.uid == controller.uid).then_some(owner)
     }
 
-    fn found<'a>(&'a self, rule: &Rule, pod: &BusyPod) -> OwnerLookup<'a> {
-        let Some(asked) = &rule.spec.owner else { return OwnerLookup::NotAsked };
+    fn lookup_owner<'a>(&'a self, rule: &Rule, pod: &BusyPod) -> OwnerLookup<'a> {
+        let Some(asked) = &rule.spec.owner else { return OwnerLookup::NotConfigured };
         let controller = match &asked.through {
             None => pod.controller.as_ref(),
             Some(through) => self
@@ -163,7 +163,7 @@ impl Busy {
         let Some(named) = self.linked.get(label) else { return Vec::new() };
         let pods_to = self.linked_to.get(&key).into_iter().flatten();
         let pods = pods_to.filter_map(|name| get(named, &pod.namespace, name));
-        pods.filter(|linked| linked.counts_for(pod)).map(|linked| &linked.object).collect()
+        pods.filter(|linked| linked.applies_to(pod)).map(|linked| &linked.object).collect()
     }
 
     /// Counts the other unfinished pods with the same controller. Returns 0 unless the rule can delete the owner,
@@ -172,7 +172,7 @@ impl Busy {
         let Some(controller) = pod.controller.as_ref().filter(|_| rule.spec.on_idle == OnIdle::DeleteOwner) else {
             return 0;
         };
-        let keys = self.pods_of.get(&controller.uid).into_iter().flatten();
+        let keys = self.pods_by_controller.get(&controller.uid).into_iter().flatten();
         let pods = keys.filter_map(|key| self.governed(&key.namespace, &key.name)).map(|(_, pod)| pod);
         let others = pods.filter(|other| other.uid != pod.uid && !other.is_finished());
         others.filter(|other| other.controller.as_ref().is_some_and(|its| its.uid == controller.uid)).count()
@@ -191,21 +191,21 @@ impl Busy {
 /// The cached data that busy rules need for one pod.
 pub struct BusyFacts<'a> {
     /// The rule that governs the pod. `None` if no rule does, or if the pod does not exist.
-    pub governed: Option<Governed<'a>>,
+    pub governed: Option<GovernedPod<'a>>,
     /// UID of the pod with this name, governed or not. `None` if the pod has finished or is terminating, because the
     /// watch that reports this can lag behind the watch of governed pods.
-    pub living: Option<&'a str>,
+    pub active_uid: Option<&'a str>,
     /// Non-handover holds for a pod with this name.
     pub holds: Vec<&'a HoldView>,
 }
 
 /// The rule that governs a pod, and the rule's inputs.
-pub struct Governed<'a> {
+pub struct GovernedPod<'a> {
     /// The rule's index.
-    pub number: usize,
+    pub rule_index: usize,
     pub rule: &'a Rule,
     /// The objects from which the rule computes the pod's state.
-    pub seen: StateInputs<'a>,
+    pub inputs: StateInputs<'a>,
     /// Number of other unfinished, governed pods with the same controller. 0 unless the rule can delete the controller.
     pub siblings: usize,
     /// The drain state of the pod's node.
@@ -220,28 +220,31 @@ impl Index {
     /// Calls `ask` with a pod's busy facts, under the read lock.
     pub fn busy<R>(&self, key: &PodKey, ask: impl FnOnce(BusyFacts<'_>) -> R) -> R {
         let state = self.state.read();
-        let selected =
-            state.busy.governed(&key.namespace, &key.name).filter(|_| !state.ignored.contains(&*key.namespace));
+        let selected = state
+            .busy
+            .governed(&key.namespace, &key.name)
+            .filter(|_| !state.ignored_namespaces.contains(&*key.namespace));
         let governed = selected.and_then(|(number, pod)| {
             let rule = self.rules.get(number)?;
-            let seen = StateInputs { pod, owner: state.busy.found(rule, pod), linked: state.busy.linked(rule, pod) };
-            let node = state.nodes.drain(pod.node.as_deref());
-            Some(Governed { number, rule, seen, siblings: state.busy.siblings(rule, pod), node })
+            let seen =
+                StateInputs { pod, owner: state.busy.lookup_owner(rule, pod), linked: state.busy.linked(rule, pod) };
+            let node = state.nodes.drain_state(pod.node.as_deref());
+            Some(GovernedPod { rule_index: number, rule, inputs: seen, siblings: state.busy.siblings(rule, pod), node })
         });
-        let names = state.busy.holds_of.get(key).into_iter().flatten();
+        let names = state.busy.holds_by_pod.get(key).into_iter().flatten();
         let holds = names.filter_map(|name| get(&state.holds, &key.namespace, name)).collect();
-        let living = get(&state.pods, &key.namespace, &key.name).and_then(|pod| living(pod));
-        ask(BusyFacts { governed, living, holds })
+        let living = get(&state.pods, &key.namespace, &key.name).and_then(|pod| uid_if_active(pod));
+        ask(BusyFacts { governed, active_uid: living, holds })
     }
 
     /// Calls `ask` with the cached owner of a pod that is being created.
-    pub fn owner_of_new<R>(&self, rule: &Rule, pod: &BusyPod, ask: impl FnOnce(OwnerLookup<'_>) -> R) -> R {
-        ask(self.state.read().busy.found(rule, pod))
+    pub fn owner_of_new_pod<R>(&self, rule: &Rule, pod: &BusyPod, ask: impl FnOnce(OwnerLookup<'_>) -> R) -> R {
+        ask(self.state.read().busy.lookup_owner(rule, pod))
     }
 
     /// Returns whether the pod has non-handover holds.
     pub fn has_busy_holds(&self, key: &PodKey) -> bool {
-        self.state.read().busy.holds_of.contains_key(key)
+        self.state.read().busy.holds_by_pod.contains_key(key)
     }
 
     /// Returns whether the pod has Belay's hints, whether or not a rule governs it.
@@ -253,14 +256,14 @@ impl Index {
     pub fn enqueue_busy_pods(&self) {
         let Some(dirty) = &self.dirty else { return };
         for key in self.busy_pods() {
-            dirty.pod(key);
+            dirty.mark_pod(key);
         }
     }
 
     /// Returns the pods that are busy or starting, and all pods of the rules for which `is_known` returns false.
     pub fn busy_or_starting_pods(&self, is_known: impl Fn(usize) -> bool, now: Timestamp) -> Vec<(String, String)> {
         use belay_decide::busy::State::{Busy, Starting};
-        let works = |Governed { number, rule, seen, .. }: Governed<'_>| {
+        let works = |GovernedPod { rule_index: number, rule, inputs: seen, .. }: GovernedPod<'_>| {
             !is_known(number) || matches!(belay_decide::busy::evaluate_state(rule, &seen, now).state, Busy | Starting)
         };
         let keys = self.busy_pods().into_iter().filter(|key| self.busy(key, |facts| facts.governed.is_some_and(works)));
@@ -271,31 +274,31 @@ impl Index {
         let state = self.state.read();
         let governed =
             state.busy.pods.iter().flat_map(|(namespace, pods)| pods.keys().map(|name| PodKey::new(namespace, name)));
-        governed.chain(state.busy.holds_of.keys().cloned()).chain(state.busy.with_hints.iter().cloned()).collect()
+        governed.chain(state.busy.holds_by_pod.keys().cloned()).chain(state.busy.with_hints.iter().cloned()).collect()
     }
 }
 
 /// Returns the pod's UID, unless the pod is terminating or has finished.
-pub(super) fn living(pod: &PodView) -> Option<&str> {
+pub(super) fn uid_if_active(pod: &PodView) -> Option<&str> {
     (!pod.terminating && !pod.is_finished()).then_some(&*pod.uid)
 }
 
 /// Finds the pod's hold with this reason.
-pub fn hold_of<'a>(holds: &[&'a HoldView], reason: HoldReason, pod: &BusyPod) -> Option<&'a HoldView> {
+pub fn find_hold<'a>(holds: &[&'a HoldView], reason: HoldReason, pod: &BusyPod) -> Option<&'a HoldView> {
     let name = hold_name(reason, &pod.name, &pod.uid);
-    holds.iter().copied().find(|hold| hold.name == name && hold.is_of(reason, &pod.uid))
+    holds.iter().copied().find(|hold| hold.name == name && hold.is_for(reason, &pod.uid))
 }
 
 impl State {
     /// Enqueues the pod if it has non-handover holds, which depend on whether the pod is still active.
     pub(super) fn enqueue_if_held(&self, key: &PodKey, touched: &mut Affected) {
-        if self.busy.holds_of.contains_key(key) {
+        if self.busy.holds_by_pod.contains_key(key) {
             touched.pods.push(key.clone());
         }
     }
 
     /// Records whether a pod has Belay's hints.
-    pub(super) fn mark(&mut self, key: PodKey, with_hints: bool, touched: &mut Affected) {
+    pub(super) fn set_has_hints(&mut self, key: PodKey, with_hints: bool, touched: &mut Affected) {
         if with_hints {
             touched.pods.push(key.clone());
             self.busy.with_hints.insert(key);
@@ -306,11 +309,20 @@ impl State {
 }
 
 #[cfg(test)]
-impl Busy {
+impl BusyIndex {
     /// Returns whether every map is empty, including the secondary indexes.
     pub(super) fn is_empty(&self) -> bool {
         // Exhaustive destructuring, so that a new field cannot be missed.
-        let Self { pods, pods_of, owners, owned, linked, linked_to, holds_of, with_hints } = self;
+        let Self {
+            pods,
+            pods_by_controller: pods_of,
+            owners,
+            owned,
+            linked,
+            linked_to,
+            holds_by_pod: holds_of,
+            with_hints,
+        } = self;
         pods.is_empty()
             && pods_of.is_empty()
             && owners.values().all(HashMap::is_empty)

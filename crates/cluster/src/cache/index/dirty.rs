@@ -18,12 +18,12 @@ pub struct WorkloadKey {
 }
 
 impl WorkloadKey {
-    pub fn of(workload: &DeploymentView) -> Self {
+    pub fn for_workload(workload: &DeploymentView) -> Self {
         Self::new(&workload.namespace, &workload.kind.qualified(&workload.name))
     }
 
     /// Returns the key of the controller's own Deployment, which has the same name as its Lease.
-    pub fn of_controller(config: &belay_api::config::Config, own_namespace: &str) -> Self {
+    pub fn for_controller(config: &belay_api::config::Config, own_namespace: &str) -> Self {
         Self::new(own_namespace, &config.leader_election.lease_name)
     }
 
@@ -77,18 +77,18 @@ struct Inner {
 }
 
 impl Dirty {
-    pub fn workload(&self, key: WorkloadKey) {
+    pub fn mark_workload(&self, key: WorkloadKey) {
         self.inner.workloads.lock().insert(key);
         self.inner.workloads_changed.notify_one();
     }
 
-    pub fn pod(&self, key: PodKey) {
+    pub fn mark_pod(&self, key: PodKey) {
         self.inner.pods.lock().insert(key);
         self.inner.pods_changed.notify_one();
     }
 
     /// Marks the Evictions of the pod with this name for reconciliation.
-    pub fn request(&self, key: PodKey) {
+    pub fn mark_request(&self, key: PodKey) {
         self.inner.requests.lock().insert(key);
         self.inner.requests_changed.notify_one();
     }
@@ -104,7 +104,7 @@ impl Dirty {
     }
 
     /// Marks the policies in this namespace for reconciliation.
-    pub fn policies(&self, namespace: &str) {
+    pub fn mark_policies(&self, namespace: &str) {
         let mut policies = self.inner.policies.lock();
         if !policies.contains(namespace) {
             policies.insert(namespace.into());

@@ -9,32 +9,32 @@ use belay_decide::handover::Workload;
 use belay_decide::lifecycle::EvictionView;
 use belay_decide::view::hold::{HoldReason, HoldTrigger, HoldView, hold_name};
 
-use super::sinks::{Affected, Kind, victim_of};
-use super::{Index, Named, PodKey, State, forget, get, insert, remove};
+use super::sinks::{Affected, Indexed, victim_of};
+use super::{Index, NamespacedMap, PodKey, State, get, insert, remove, remove_from_set};
 
 #[derive(Default)]
 pub(super) struct Requests {
-    evictions: Named<EvictionView>,
+    evictions: NamespacedMap<EvictionView>,
     /// Names of Evictions by their pod.
-    of: HashMap<PodKey, BTreeSet<Box<str>>>,
+    evictions_by_pod: HashMap<PodKey, BTreeSet<Box<str>>>,
     /// Names of the holds that an Eviction triggered, by held pod.
-    holds_of: HashMap<PodKey, BTreeSet<Box<str>>>,
+    holds_by_pod: HashMap<PodKey, BTreeSet<Box<str>>>,
 }
 
 impl Requests {
     /// Returns the pods that have an Eviction, or a hold that an Eviction triggered.
     pub(super) fn pods(&self) -> impl Iterator<Item = PodKey> + use<'_> {
-        self.of.keys().chain(self.holds_of.keys()).cloned()
+        self.evictions_by_pod.keys().chain(self.holds_by_pod.keys()).cloned()
     }
 
     pub(super) fn clear_holds(&mut self) {
-        self.holds_of.clear();
+        self.holds_by_pod.clear();
     }
 
     pub(super) fn put_hold(&mut self, hold: &HoldView, touched: &mut Affected) {
         let victim = victim_of(hold);
         if hold.spec.trigger == HoldTrigger::EvictionRequest {
-            self.holds_of.entry(victim.clone()).or_default().insert(hold.name.as_str().into());
+            self.holds_by_pod.entry(victim.clone()).or_default().insert(hold.name.as_str().into());
         }
         self.enqueue(victim, touched);
     }
@@ -42,11 +42,11 @@ impl Requests {
     pub(super) fn take_hold(&mut self, hold: &HoldView, touched: &mut Affected) {
         let victim = victim_of(hold);
         self.enqueue(victim.clone(), touched);
-        forget(&mut self.holds_of, &victim, hold.name.as_str());
+        remove_from_set(&mut self.holds_by_pod, &victim, hold.name.as_str());
     }
 
     fn enqueue(&self, victim: PodKey, touched: &mut Affected) {
-        if self.of.contains_key(&victim) || self.holds_of.contains_key(&victim) {
+        if self.evictions_by_pod.contains_key(&victim) || self.holds_by_pod.contains_key(&victim) {
             touched.requests.push(victim);
         }
     }
@@ -55,7 +55,7 @@ impl Requests {
         let object = &eviction.object;
         let Some(gone) = remove(&mut self.evictions, &object.namespace, &object.name) else { return };
         let pod = pod_of(&gone);
-        forget(&mut self.of, &pod, gone.object.name.as_str());
+        remove_from_set(&mut self.evictions_by_pod, &pod, gone.object.name.as_str());
         touched.requests.push(pod);
     }
 }
@@ -64,10 +64,10 @@ fn pod_of(eviction: &EvictionView) -> PodKey {
     PodKey::new(&eviction.object.namespace, &eviction.pod)
 }
 
-impl Kind for EvictionView {
+impl Indexed for EvictionView {
     fn clear(state: &mut State) {
         state.requests.evictions.clear();
-        state.requests.of.clear();
+        state.requests.evictions_by_pod.clear();
     }
 
     fn put(self, state: &mut State, touched: &mut Affected) {
@@ -78,7 +78,7 @@ impl Kind for EvictionView {
         }
         let (pod, object) = (pod_of(&self), self.object.clone());
         touched.requests.push(pod.clone());
-        state.requests.of.entry(pod).or_default().insert(object.name.as_str().into());
+        state.requests.evictions_by_pod.entry(pod).or_default().insert(object.name.as_str().into());
         insert(&mut state.requests.evictions, &object.namespace, &object.name, self);
     }
 
@@ -92,7 +92,7 @@ impl Kind for EvictionView {
 }
 
 /// The cached Evictions, holds and workload for one pod name.
-pub struct Requested<'a> {
+pub struct PodEvictions<'a> {
     /// The Evictions for which Belay is a responder, sorted by name.
     pub evictions: Vec<&'a EvictionView>,
     /// The holds of pods with this name, for any reason, sorted by hold name.
@@ -103,20 +103,21 @@ pub struct Requested<'a> {
 
 impl Index {
     /// Calls `ask` with the Evictions of pods with this name, under the read lock.
-    pub fn requested<R>(&self, key: &PodKey, ask: impl FnOnce(&Requested<'_>) -> R) -> R {
+    pub fn with_evictions<R>(&self, key: &PodKey, ask: impl FnOnce(&PodEvictions<'_>) -> R) -> R {
         let state = self.state.read();
         let requests = &state.requests;
-        let names = requests.of.get(key).into_iter().flatten();
+        let names = requests.evictions_by_pod.get(key).into_iter().flatten();
         let evictions: Vec<_> = names.filter_map(|name| get(&requests.evictions, &key.namespace, name)).collect();
         let of_handovers =
             evictions.iter().map(|one| hold_name(HoldReason::Handover, &key.name, &one.pod_uid).into_boxed_str());
-        let others = [&requests.holds_of, &state.busy.holds_of].into_iter().filter_map(|of| of.get(key)).flatten();
+        let others =
+            [&requests.holds_by_pod, &state.busy.holds_by_pod].into_iter().filter_map(|of| of.get(key)).flatten();
         let names: BTreeSet<Box<str>> = of_handovers.chain(others.cloned()).collect();
         let holds = names.iter().filter_map(|name| get(&state.holds, &key.namespace, name)).collect();
         let pod = get(&state.pods, &key.namespace, &key.name);
         let deployment = pod.and_then(|pod| state.deployment_of(pod));
         let workload = deployment.map(|deployment| state.workload(deployment));
-        ask(&Requested { evictions, holds, workload: workload.as_ref() })
+        ask(&PodEvictions { evictions, holds, workload: workload.as_ref() })
     }
 
     /// Enqueues every pod that has an Eviction, or a hold that an Eviction triggered.
@@ -124,7 +125,7 @@ impl Index {
         let Some(dirty) = &self.dirty else { return };
         let pods: BTreeSet<_> = self.state.read().requests.pods().collect();
         for key in pods {
-            dirty.request(key);
+            dirty.mark_request(key);
         }
     }
 }
@@ -134,7 +135,7 @@ impl Requests {
     /// Returns whether every map is empty, including the secondary indexes.
     pub(super) fn is_empty(&self) -> bool {
         // Exhaustive destructuring, so that a new field cannot be missed.
-        let Self { evictions, of, holds_of } = self;
+        let Self { evictions, evictions_by_pod: of, holds_by_pod: holds_of } = self;
         evictions.is_empty() && of.is_empty() && holds_of.is_empty()
     }
 }

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use super::sinks::{Affected, Kind};
+use super::sinks::{Affected, Indexed};
 use super::{Index, PodKey, State};
 
 /// The label selector for ignored namespaces. The chart's webhook configurations use the same label.
-pub const IGNORED: &str = "belay.dev/ignore=true";
+pub const IGNORE_SELECTOR: &str = "belay.dev/ignore=true";
 
 /// The name of a namespace that has the ignore label.
 #[derive(Clone, Debug)]
@@ -15,13 +15,13 @@ pub struct IgnoredNamespace(pub Box<str>);
 
 /// Returns whether these namespace labels include the ignore label.
 pub fn is_ignored(labels: &BTreeMap<String, String>) -> bool {
-    IGNORED.split_once('=').is_some_and(|(key, value)| labels.get(key).is_some_and(|found| found == value))
+    IGNORE_SELECTOR.split_once('=').is_some_and(|(key, value)| labels.get(key).is_some_and(|found| found == value))
 }
 
 impl Index {
     /// Returns whether the namespace has opted out.
     pub fn ignores(&self, namespace: &str) -> bool {
-        self.state.read().ignored.contains(namespace)
+        self.state.read().ignored_namespaces.contains(namespace)
     }
 }
 
@@ -32,23 +32,23 @@ fn enqueue(state: &State, namespace: &str, touched: &mut Affected) {
     touched.pods.extend(state.busy.selected_in(namespace).map(|name| PodKey::new(namespace, name)));
 }
 
-impl Kind for IgnoredNamespace {
+impl Indexed for IgnoredNamespace {
     fn clear(state: &mut State) {
-        state.ignored.clear();
+        state.ignored_namespaces.clear();
     }
 
     fn put(self, state: &mut State, touched: &mut Affected) {
         enqueue(state, &self.0, touched);
-        state.ignored.insert(self.0);
+        state.ignored_namespaces.insert(self.0);
     }
 
     fn take(self, state: &mut State, touched: &mut Affected) {
-        state.ignored.remove(&self.0);
+        state.ignored_namespaces.remove(&self.0);
         enqueue(state, &self.0, touched);
     }
 
     fn known(state: &State, touched: &mut Affected) {
-        for namespace in &state.ignored {
+        for namespace in &state.ignored_namespaces {
             enqueue(state, namespace, touched);
         }
     }

@@ -12,12 +12,12 @@ use belay_decide::node_removal::{NodeRemoval, Signals, evaluate_signals};
 use belay_decide::view::{NodeView, PodView};
 use jiff::Timestamp;
 
-use super::sinks::{Affected, Kind};
+use super::sinks::{Affected, Indexed};
 use super::{Index, State};
 
 /// A node and the time at which it was observed.
 #[derive(Clone, Debug)]
-pub struct SeenNode {
+pub struct ObservedNode {
     pub view: NodeView,
     /// Wall-clock time of the observation.
     pub at: Timestamp,
@@ -40,7 +40,7 @@ impl Nodes {
     }
 
     /// Returns a node's drain state.
-    pub(super) fn drain(&self, name: Option<&str>) -> NodeDrain {
+    pub(super) fn drain_state(&self, name: Option<&str>) -> NodeDrain {
         match name.and_then(|name| self.signalled.get(name)) {
             Some(node) if node.taints.iter().any(|taint| REMOVING.contains(&&**taint)) => NodeDrain::Removing,
             Some(node) if evaluate_signals(node, &self.signals).is_some_and(|judged| !judged.soft) => {
@@ -61,20 +61,20 @@ impl State {
     /// Indexes the pod by its node and by its ReplicaSet.
     pub(super) fn add_pod_to_node(&mut self, set: &Arc<str>, pod: &PodView) {
         if let Some(node) = &pod.node {
-            self.sets_on.entry(Arc::clone(node)).or_default().push(Arc::clone(set));
+            self.sets_by_node.entry(Arc::clone(node)).or_default().push(Arc::clone(set));
         }
-        self.pods_of.entry(Arc::clone(set)).or_default().insert(Arc::clone(&pod.name));
+        self.pods_by_set.entry(Arc::clone(set)).or_default().insert(Arc::clone(&pod.name));
     }
 
     /// Removes a deleted pod, or the previous version of a changed pod, from the node index.
     pub(super) fn remove_pod_from_node(&mut self, pod: &PodView) {
         let (Some(node), Some(set)) = (&pod.node, &pod.replica_set) else { return };
-        let Some(sets) = self.sets_on.get_mut(node) else { return };
+        let Some(sets) = self.sets_by_node.get_mut(node) else { return };
         if let Some(at) = sets.iter().position(|uid| **uid == **set) {
             sets.swap_remove(at);
         }
         if sets.is_empty() {
-            self.sets_on.remove(node);
+            self.sets_by_node.remove(node);
         }
     }
 
@@ -97,7 +97,7 @@ impl State {
     }
 
     fn enqueue_on_node(&self, node: &str, touched: &mut Affected) {
-        let sets: HashSet<_> = self.sets_on.get(node).into_iter().flatten().collect();
+        let sets: HashSet<_> = self.sets_by_node.get(node).into_iter().flatten().collect();
         for set in sets {
             touched.replica_set(self, set);
         }
@@ -106,7 +106,7 @@ impl State {
     fn evaluate_signals(&mut self, node: &str, at: Timestamp, touched: &mut Affected) {
         let judged = self.nodes.signalled.get(node).and_then(|view| evaluate_signals(view, &self.nodes.signals));
         let before = self.node_removals.get(node);
-        let now = judged.map(|judged| NodeRemoval::seen(before, judged, at));
+        let now = judged.map(|judged| NodeRemoval::observe(before, judged, at));
         if before == now.as_ref() {
             return;
         }
@@ -139,7 +139,7 @@ impl Index {
     }
 }
 
-impl Kind for SeenNode {
+impl Indexed for ObservedNode {
     fn clear(state: &mut State) {
         state.nodes.signalled.clear();
         state.node_removals.clear();

@@ -5,7 +5,7 @@ use belay_decide::action::Reference;
 use belay_decide::policy;
 use belay_decide::view::{DeploymentView, ObjectRef, PodView};
 
-use super::sinks::{Affected, Kind};
+use super::sinks::{Affected, Indexed};
 use super::{Index, State, get, insert, remove};
 use crate::project::{Claim, StatefulSet};
 
@@ -17,18 +17,18 @@ impl State {
 
     /// Returns why the annotation on a pod's workload does not protect it. A StatefulSet is found through the pod's
     /// name, which is `<set>-<ordinal>`.
-    pub(super) fn mistake_about(&self, pod: &PodView) -> Option<String> {
+    pub(super) fn annotation_error_for(&self, pod: &PodView) -> Option<String> {
         if pod.replica_set.is_some() {
             return policy::annotation_error(self.deployment_of(pod)?);
         }
         let (set, _) = pod.name.rsplit_once('-').filter(|(_, ordinal)| ordinal.parse::<u32>().is_ok())?;
-        get(&self.stateful_sets, &pod.namespace, set)?.mistake.clone()
+        get(&self.stateful_sets, &pod.namespace, set)?.annotation_error.clone()
     }
 }
 
 impl Index {
     /// Returns the workloads in a namespace whose opt-in annotation has no effect, each with the reason.
-    pub fn mistakes(&self, namespace: &str) -> Vec<(Reference, String)> {
+    pub fn annotation_errors(&self, namespace: &str) -> Vec<(Reference, String)> {
         let state = self.state.read();
         let deployments = state.deployments.get(namespace).into_iter().flatten();
         let annotation_error =
@@ -36,14 +36,14 @@ impl Index {
         let sets = state.stateful_sets.get(namespace).into_iter().flatten().filter_map(|(name, set)| {
             Some((
                 Reference { kind: "StatefulSet", ..Reference::deployment(name, &set.object.uid) },
-                set.mistake.clone()?,
+                set.annotation_error.clone()?,
             ))
         });
         annotation_error.chain(sets).collect()
     }
 }
 
-impl Kind for Claim {
+impl Indexed for Claim {
     fn clear(state: &mut State) {
         state.exclusive_claims.clear();
     }
@@ -68,13 +68,13 @@ impl Kind for Claim {
     }
 }
 
-impl Kind for StatefulSet {
+impl Indexed for StatefulSet {
     fn clear(state: &mut State) {
         state.stateful_sets.clear();
     }
 
     fn put(self, state: &mut State, touched: &mut Affected) {
-        if self.mistake.is_none() {
+        if self.annotation_error.is_none() {
             return self.take(state, touched);
         }
         let ObjectRef { namespace, name, .. } = self.object.clone();

@@ -7,9 +7,9 @@ use belay_decide::view::hold::{HoldReason, HoldView};
 use belay_decide::view::{DeploymentView, PodView, ReplicaSetView, WorkloadKind};
 use parking_lot::RwLockWriteGuard;
 
-use super::busy::living;
-use super::{Index, PodKey, Policy, State, WorkloadKey, forget, get, insert, remove};
-use crate::cache::AT_ONCE;
+use super::busy::uid_if_active;
+use super::{Index, PodKey, Policy, State, WorkloadKey, get, insert, remove, remove_from_set};
+use crate::cache::LIST_BATCH_SIZE;
 use crate::project::rollout::Rollout;
 use crate::watch::Sink;
 
@@ -18,7 +18,7 @@ use crate::watch::Sink;
 pub struct IndexSink(pub Index);
 
 /// A kind of view that can be stored in the cache.
-pub(super) trait Kind: Sized {
+pub(super) trait Indexed: Sized {
     /// Removes all objects of this kind.
     fn clear(state: &mut State);
     /// Inserts or updates the object.
@@ -65,7 +65,7 @@ impl Affected {
     /// Adds the workloads with a handover in progress. Only those depend directly on nodes and policies.
     pub(super) fn all_with_holds(&mut self, state: &State, namespace: Option<&str>) {
         let concerned =
-            state.handed_over().filter(|key| namespace.is_none_or(|namespace| &*key.namespace == namespace));
+            state.workloads_in_handover().filter(|key| namespace.is_none_or(|namespace| &*key.namespace == namespace));
         self.workloads.extend(concerned.cloned());
     }
 }
@@ -79,23 +79,23 @@ impl Index {
         RwLockWriteGuard::unlock_fair(state);
         if let Some(dirty) = &self.dirty {
             for key in touched.workloads {
-                dirty.workload(key);
+                dirty.mark_workload(key);
             }
             for namespace in touched.policies {
-                dirty.policies(&namespace);
+                dirty.mark_policies(&namespace);
             }
             for key in touched.pods {
-                dirty.pod(key);
+                dirty.mark_pod(key);
             }
             for key in touched.requests {
-                dirty.request(key);
+                dirty.mark_request(key);
             }
         }
         result
     }
 }
 
-impl<V: Kind + Send> Sink<V> for IndexSink {
+impl<V: Indexed + Send> Sink<V> for IndexSink {
     fn replace(&mut self, objects: Vec<V>) {
         V::replace_in(&self.0, objects);
     }
@@ -109,18 +109,18 @@ impl<V: Kind + Send> Sink<V> for IndexSink {
     }
 }
 
-impl Kind for PodView {
+impl Indexed for PodView {
     fn clear(state: &mut State) {
         state.pods.clear();
-        state.pods_of.clear();
-        state.sets_on.clear();
+        state.pods_by_set.clear();
+        state.sets_by_node.clear();
         state.busy.with_hints.clear();
     }
 
     fn put(self, state: &mut State, touched: &mut Affected) {
         let key = PodKey::new(&self.namespace, &self.name);
-        state.mark(key.clone(), self.has_busy_hints, touched);
-        if get(&state.pods, &self.namespace, &self.name).and_then(|pod| living(pod)) != living(&self) {
+        state.set_has_hints(key.clone(), self.has_busy_hints, touched);
+        if get(&state.pods, &self.namespace, &self.name).and_then(|pod| uid_if_active(pod)) != uid_if_active(&self) {
             state.enqueue_if_held(&key, touched);
         }
         if let Some(set) = &self.replica_set {
@@ -157,7 +157,7 @@ impl Kind for PodView {
             let missing = known.into_iter().filter(|name| !names.contains(&(&namespace, name)));
             gone.extend(missing.map(|name| (Arc::clone(&namespace), name)));
         }
-        for part in gone.chunks(AT_ONCE) {
+        for part in gone.chunks(LIST_BATCH_SIZE) {
             index.change(|state, touched| {
                 for (namespace, name) in part {
                     take_pod(state, namespace, name, touched);
@@ -173,21 +173,21 @@ impl Kind for PodView {
         }
         let mut all = all.into_iter();
         while all.len() > 0 {
-            index.change(|state, touched| all.by_ref().take(AT_ONCE).for_each(|pod| pod.put(state, touched)));
+            index.change(|state, touched| all.by_ref().take(LIST_BATCH_SIZE).for_each(|pod| pod.put(state, touched)));
         }
         index.change(|state, touched| Self::known(state, touched));
     }
 
     fn known(state: &State, touched: &mut Affected) {
         touched.all_with_holds(state, None);
-        touched.pods.extend(state.busy.with_hints.iter().chain(state.busy.holds_of.keys()).cloned());
+        touched.pods.extend(state.busy.with_hints.iter().chain(state.busy.holds_by_pod.keys()).cloned());
     }
 }
 
 fn take_pod(state: &mut State, namespace: &str, name: &str, touched: &mut Affected) {
     let key = PodKey::new(namespace, name);
     state.enqueue_if_held(&key, touched);
-    state.mark(key, false, touched);
+    state.set_has_hints(key, false, touched);
     if let Some(pod) = remove(&mut state.pods, namespace, name) {
         state.remove_pod_from_node(&pod);
         forget_pod_of(state, &pod, touched);
@@ -199,13 +199,13 @@ fn take_pod(state: &mut State, namespace: &str, name: &str, touched: &mut Affect
 fn forget_pod_of(state: &mut State, pod: &PodView, touched: &mut Affected) {
     let Some(set) = &pod.replica_set else { return };
     touched.replica_set(state, set);
-    forget(&mut state.pods_of, &**set, &pod.name);
+    remove_from_set(&mut state.pods_by_set, &**set, &pod.name);
 }
 
-impl Kind for ReplicaSetView {
+impl Indexed for ReplicaSetView {
     fn clear(state: &mut State) {
         state.replica_sets.clear();
-        state.sets_of.clear();
+        state.sets_by_deployment.clear();
         state.set_owner.clear();
     }
 
@@ -213,7 +213,7 @@ impl Kind for ReplicaSetView {
         if let Some(deployment) = &self.deployment {
             touched.deployment_uid(state, deployment);
             state.set_owner.insert(self.uid.clone(), deployment.clone());
-            state.sets_of.entry(deployment.clone()).or_default().insert(self.name.clone());
+            state.sets_by_deployment.entry(deployment.clone()).or_default().insert(self.name.clone());
         }
         let (namespace, name) = (self.namespace.clone(), self.name.clone());
         let uid = self.uid.clone();
@@ -245,16 +245,16 @@ impl Kind for ReplicaSetView {
 fn forget_set_of(state: &mut State, set: &ReplicaSetView, touched: &mut Affected) {
     let Some(deployment) = &set.deployment else { return };
     touched.deployment_uid(state, deployment);
-    forget(&mut state.sets_of, deployment, &set.name);
+    remove_from_set(&mut state.sets_by_deployment, deployment, &set.name);
 }
 
-impl Kind for DeploymentView {
+impl Indexed for DeploymentView {
     fn clear(state: &mut State) {
         forget_workloads(state, WorkloadKind::Deployment);
     }
 
     fn put(self, state: &mut State, touched: &mut Affected) {
-        let key = WorkloadKey::of(&self);
+        let key = WorkloadKey::for_workload(&self);
         let uid: Box<str> = self.uid.as_str().into();
         touched.policies.push(key.namespace.clone());
         touched.workloads.push(key.clone());
@@ -262,7 +262,7 @@ impl Kind for DeploymentView {
         if let Some(before) = before.filter(|before| *before.uid != *uid) {
             state.deployment_names.remove(before.uid.as_str());
         }
-        state.note_surge(&key);
+        state.update_surged(&key);
         state.deployment_names.insert(uid, key);
     }
 
@@ -270,8 +270,8 @@ impl Kind for DeploymentView {
         if let Some(gone) = remove(&mut state.deployments, &self.namespace, &self.kind.qualified(&self.name)) {
             state.deployment_names.remove(gone.uid.as_str());
         }
-        let key = WorkloadKey::of(&self);
-        state.note_surge(&key);
+        let key = WorkloadKey::for_workload(&self);
+        state.update_surged(&key);
         touched.policies.push(key.namespace.clone());
         touched.workloads.push(key);
     }
@@ -289,11 +289,11 @@ fn forget_workloads(state: &mut State, kind: WorkloadKind) {
     });
     state.deployment_names.retain(|_, key| get(&state.deployments, &key.namespace, &key.name).is_some());
     for key in std::mem::take(&mut state.surged) {
-        state.note_surge(&key);
+        state.update_surged(&key);
     }
 }
 
-impl Kind for Rollout {
+impl Indexed for Rollout {
     fn clear(state: &mut State) {
         forget_workloads(state, WorkloadKind::Rollout);
     }
@@ -311,12 +311,12 @@ impl Kind for Rollout {
         let all = state.deployments.values().flatten();
         for (_, rollout) in all.filter(|(_, workload)| workload.kind == WorkloadKind::Rollout) {
             touched.policies.push(rollout.namespace.as_str().into());
-            touched.workloads.push(WorkloadKey::of(rollout));
+            touched.workloads.push(WorkloadKey::for_workload(rollout));
         }
     }
 }
 
-impl Kind for Policy {
+impl Indexed for Policy {
     fn clear(state: &mut State) {
         state.policies.clear();
     }
@@ -344,11 +344,11 @@ impl Kind for Policy {
     }
 }
 
-impl Kind for HoldView {
+impl Indexed for HoldView {
     fn clear(state: &mut State) {
         state.holds.clear();
-        state.holds_of.clear();
-        state.busy.holds_of.clear();
+        state.holds_by_workload.clear();
+        state.busy.holds_by_pod.clear();
         state.requests.clear_holds();
     }
 
@@ -358,8 +358,8 @@ impl Kind for HoldView {
         state.requests.put_hold(&self, touched);
         let name: Box<str> = self.name.as_str().into();
         match self.spec.reason {
-            HoldReason::Handover => state.holds_of.entry(workload_of(&self)).or_default().insert(name),
-            _ => state.busy.holds_of.entry(victim_of(&self)).or_default().insert(name),
+            HoldReason::Handover => state.holds_by_workload.entry(workload_of(&self)).or_default().insert(name),
+            _ => state.busy.holds_by_pod.entry(victim_of(&self)).or_default().insert(name),
         };
         let (namespace, name) = (self.namespace.clone(), self.name.clone());
         insert(&mut state.holds, &namespace, &name, self);
@@ -372,13 +372,16 @@ impl Kind for HoldView {
     fn known(state: &State, touched: &mut Affected) {
         touched.all_with_holds(state, None);
         touched.policies.extend(state.policies.keys().cloned());
-        touched.pods.extend(state.busy.holds_of.keys().cloned());
+        touched.pods.extend(state.busy.holds_by_pod.keys().cloned());
         touched.requests.extend(state.requests.pods());
     }
 }
 
 fn workload_of(hold: &HoldView) -> WorkloadKey {
-    WorkloadKey::new(&hold.namespace, &WorkloadKind::of(&hold.spec.workload.kind).qualified(&hold.spec.workload.name))
+    WorkloadKey::new(
+        &hold.namespace,
+        &WorkloadKind::from_kind(&hold.spec.workload.kind).qualified(&hold.spec.workload.name),
+    )
 }
 
 pub(super) fn victim_of(hold: &HoldView) -> PodKey {
@@ -391,8 +394,8 @@ fn forget_hold(state: &mut State, hold: &HoldView, touched: &mut Affected) {
     enqueue_for_hold(&gone, touched);
     state.requests.take_hold(&gone, touched);
     match gone.spec.reason {
-        HoldReason::Handover => forget(&mut state.holds_of, &workload_of(&gone), gone.name.as_str()),
-        _ => forget(&mut state.busy.holds_of, &victim_of(&gone), gone.name.as_str()),
+        HoldReason::Handover => remove_from_set(&mut state.holds_by_workload, &workload_of(&gone), gone.name.as_str()),
+        _ => remove_from_set(&mut state.busy.holds_by_pod, &victim_of(&gone), gone.name.as_str()),
     }
 }
 

@@ -23,7 +23,7 @@ enum Object {
     Pod(PodView),
     ReplicaSet(ReplicaSetView),
     Deployment(DeploymentView),
-    Node(SeenNode),
+    Node(ObservedNode),
     Policy(Policy),
     Autoscaler(Autoscaler),
 }
@@ -56,9 +56,9 @@ fn pod(name: &str, generation: u8, set: Option<(&str, u8)>) -> PodView {
     }
 }
 
-fn node(name: &str, unschedulable: bool) -> SeenNode {
+fn node(name: &str, unschedulable: bool) -> ObservedNode {
     let view = NodeView { name: name.into(), unschedulable, ..NodeView::default() };
-    SeenNode { view, at: Timestamp::UNIX_EPOCH }
+    ObservedNode { view, at: Timestamp::UNIX_EPOCH }
 }
 
 fn replica_set(name: &str, generation: u8, deployment: Option<(&str, u8)>) -> ReplicaSetView {
@@ -72,7 +72,7 @@ fn replica_set(name: &str, generation: u8, deployment: Option<(&str, u8)>) -> Re
         slot: None,
         resource_version: "1".into(),
         replicas: 1,
-        release: 0,
+        template_fingerprint: 0,
         failure: None,
     }
 }
@@ -104,7 +104,7 @@ fn autoscaler(scaler_kind: ScalerKind, name: &str, target: Option<&str>, surged:
     Autoscaler { scaler_kind, namespace: "n".into(), name: name.into(), view }
 }
 
-const GOVERNORS: [ScalerKind; 2] = [ScalerKind::HorizontalPodAutoscaler, ScalerKind::ScaledObject];
+const SCALER_KINDS: [ScalerKind; 2] = [ScalerKind::HorizontalPodAutoscaler, ScalerKind::ScaledObject];
 
 fn policy(name: &str) -> Policy {
     let policy: api::HandoverPolicy = serde_json::from_value(json!({
@@ -114,7 +114,7 @@ fn policy(name: &str) -> Policy {
     .unwrap();
     Policy {
         view: project::policy(&policy),
-        target: Target::of(Some(name), None),
+        target: Target::parse(Some(name), None),
         generation: 1,
         resource_version: "1".into(),
         uid: uid("policy", name, 0),
@@ -132,7 +132,7 @@ fn objects() -> impl Strategy<Value = Object> {
             .prop_map(|((name, generation), above)| Object::ReplicaSet(replica_set(name, generation, above))),
         2 => (of(), any::<bool>())
             .prop_map(|((name, generation), surged)| Object::Deployment(deployment(name, generation, surged))),
-        2 => (select(GOVERNORS.to_vec()), names(), proptest::option::of(names()), any::<bool>()).prop_map(
+        2 => (select(SCALER_KINDS.to_vec()), names(), proptest::option::of(names()), any::<bool>()).prop_map(
             |(scaler_kind, name, target, surged)| Object::Autoscaler(autoscaler(scaler_kind, name, target, surged))
         ),
         1 => (names(), any::<bool>()).prop_map(|(name, unschedulable)| {
@@ -171,7 +171,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_comes_and_goes_leaves_nothing(changes in proptest::collection::vec((any::<bool>(), objects()), 1..60)) {
+    fn deleting_all_objects_empties_cache(changes in proptest::collection::vec((any::<bool>(), objects()), 1..60)) {
         let index = Index::default();
         for (comes, object) in changes {
             if comes { put(&index, object) } else { take(&index, object) }
@@ -187,7 +187,7 @@ proptest! {
             for object in last {
                 take(&index, object);
             }
-            for scaler_kind in GOVERNORS {
+            for scaler_kind in SCALER_KINDS {
                 take(&index, Object::Autoscaler(autoscaler(scaler_kind, name, Some(name), false)));
             }
         }

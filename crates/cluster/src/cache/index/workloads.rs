@@ -5,8 +5,8 @@ use std::collections::{BTreeSet, HashMap};
 
 use belay_decide::handover::Workload;
 use belay_decide::hold::Facts;
+use belay_decide::node_affinity::{HandoverState, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
 use belay_decide::policy::{Trigger, evictor_matches, supported};
-use belay_decide::steer::{ROLLOUT_HASH_LABEL, Replacing, TEMPLATE_HASH_LABEL};
 use belay_decide::view::hold::{HoldReason, HoldView, Phase, hold_name};
 use belay_decide::view::{AutoscalerView, PodView, Strategy, WorkloadKind};
 use belay_decide::{drain, policy_status};
@@ -31,7 +31,7 @@ pub enum Target {
 
 impl Target {
     /// Parses a policy's `targetRef` and `selector`.
-    pub fn of(name: Option<&str>, selector: Option<&LabelSelector>) -> Self {
+    pub fn parse(name: Option<&str>, selector: Option<&LabelSelector>) -> Self {
         match (name, selector) {
             (Some(_), Some(_)) => Self::Invalid("targetRef and selector are both set; set exactly one".to_owned()),
             (None, None) => Self::Invalid("neither targetRef nor selector is set; set exactly one".to_owned()),
@@ -59,7 +59,7 @@ impl Target {
 
 /// A Deployment and the state that determines how its handovers work.
 #[derive(Clone, Debug)]
-pub struct Selected<'a> {
+pub struct SelectedWorkload<'a> {
     pub deployment: &'a DeploymentView,
     /// The Deployment's protection settings, if it is protected.
     pub protection: Option<Protection>,
@@ -67,16 +67,21 @@ pub struct Selected<'a> {
     pub autoscaler: Option<&'a AutoscalerView>,
     exclusive_claim: Option<&'a str>,
     /// The holds whose pods exist and are not terminating.
-    standing: Vec<&'a HoldView>,
+    live_holds: Vec<&'a HoldView>,
 }
 
-impl Selected<'_> {
+impl SelectedWorkload<'_> {
     /// Returns the input from which a policy's status is computed.
     pub fn target(&self, abandon_after: SignedDuration, now: Timestamp) -> policy_status::Target<'_> {
         policy_status::Target {
             abandon_after,
             exclusive_claim: self.exclusive_claim,
-            draining: self.standing.iter().copied().filter(|hold| now < drain::ends_at(hold, abandon_after)).collect(),
+            draining: self
+                .live_holds
+                .iter()
+                .copied()
+                .filter(|hold| now < drain::ends_at(hold, abandon_after))
+                .collect(),
             deployment: self.deployment,
             protection: self.protection.as_ref(),
             autoscaler: self.autoscaler,
@@ -89,14 +94,14 @@ impl Selected<'_> {
 pub struct PolicyState<'a> {
     pub policy: &'a Policy,
     /// The selected Deployments, sorted by name.
-    pub deployments: Vec<Selected<'a>>,
+    pub deployments: Vec<SelectedWorkload<'a>>,
     /// The most recently released hold of any selected Deployment.
-    pub last: Option<&'a HoldView>,
+    pub last_released: Option<&'a HoldView>,
 }
 
 /// Derives the qualified name of a new pod's workload from the pod's labels and its ReplicaSet's name, which is
 /// `<workload>-<template hash>`. The ReplicaSet can be too new to be cached.
-pub fn workload_named_in<'a>(replica_set: &'a str, label: impl Fn(&str) -> Option<&'a str>) -> Option<Cow<'a, str>> {
+pub fn derive_workload_name<'a>(replica_set: &'a str, label: impl Fn(&str) -> Option<&'a str>) -> Option<Cow<'a, str>> {
     let kinds = [(WorkloadKind::Deployment, TEMPLATE_HASH_LABEL), (WorkloadKind::Rollout, ROLLOUT_HASH_LABEL)];
     kinds
         .into_iter()
@@ -105,7 +110,7 @@ pub fn workload_named_in<'a>(replica_set: &'a str, label: impl Fn(&str) -> Optio
 
 impl State {
     fn protection(&self, deployment: &DeploymentView, default: &DefaultPolicy) -> Option<Protection> {
-        if self.ignored.contains(deployment.namespace.as_str()) {
+        if self.ignored_namespaces.contains(deployment.namespace.as_str()) {
             return None;
         }
         let policies: Vec<&PolicyView> = self
@@ -119,15 +124,15 @@ impl State {
         protection(deployment, &policies, default)
     }
 
-    fn selected<'a>(&'a self, deployment: &'a DeploymentView, default: &DefaultPolicy) -> Selected<'a> {
-        let key = WorkloadKey::of(deployment);
+    fn selected<'a>(&'a self, deployment: &'a DeploymentView, default: &DefaultPolicy) -> SelectedWorkload<'a> {
+        let key = WorkloadKey::for_workload(deployment);
         let stands = |hold: &&HoldView| {
             self.pod_of_uid(&hold.namespace, &hold.spec.victim_name, &hold.spec.victim_uid)
                 .is_some_and(|pod| !pod.terminating)
         };
-        Selected {
+        SelectedWorkload {
             exclusive_claim: self.exclusive_claim(deployment),
-            standing: self.holds_of(&key).filter(stands).collect(),
+            live_holds: self.holds_of(&key).filter(stands).collect(),
             deployment,
             protection: self.protection(deployment, default),
             autoscaler: self.autoscalers.governing(&key),
@@ -135,22 +140,22 @@ impl State {
     }
 
     fn holds_of<'a>(&'a self, key: &WorkloadKey) -> impl Iterator<Item = &'a HoldView> + use<'a> {
-        let names = self.holds_of.get(key).into_iter().flatten();
+        let names = self.holds_by_workload.get(key).into_iter().flatten();
         let namespace = self.holds.get(&key.namespace);
         names.filter_map(move |name| namespace?.get(name))
     }
 
     /// Returns the workloads with a handover in progress: those with holds, or with a surge to revert. A workload can
     /// appear twice.
-    pub(super) fn handed_over(&self) -> impl Iterator<Item = &WorkloadKey> {
-        self.holds_of.keys().chain(&self.surged)
+    pub(super) fn workloads_in_handover(&self) -> impl Iterator<Item = &WorkloadKey> {
+        self.holds_by_workload.keys().chain(&self.surged)
     }
 
     /// Returns the Deployment with its ReplicaSets and pods, sorted by name.
     pub(super) fn workload<'a>(&'a self, deployment: &'a DeploymentView) -> Workload<'a> {
         let namespace = deployment.namespace.as_str();
         let replica_sets: Vec<_> = self
-            .sets_of
+            .sets_by_deployment
             .get(deployment.uid.as_str())
             .into_iter()
             .flatten()
@@ -158,12 +163,12 @@ impl State {
             .collect();
         let pods: Vec<_> = replica_sets
             .iter()
-            .filter_map(|set| self.pods_of.get(&*set.uid))
+            .filter_map(|set| self.pods_by_set.get(&*set.uid))
             .flatten()
             .filter_map(|name| get(&self.pods, namespace, name))
             .map(|pod| &**pod)
             .collect();
-        let key = WorkloadKey::of(deployment);
+        let key = WorkloadKey::for_workload(deployment);
         // After a hold is released, its node can receive pods again, unless the node also has a removal signal.
         let victims = self
             .holds_of(&key)
@@ -191,7 +196,7 @@ impl State {
 
     /// Returns whether node removal can start a handover: the Deployment uses that trigger, and one of its pods is on a
     /// node that is being removed or may be removed soon.
-    fn may_begin(&self, deployment: &DeploymentView, default: &DefaultPolicy) -> bool {
+    fn node_removal_can_start_handover(&self, deployment: &DeploymentView, default: &DefaultPolicy) -> bool {
         // This runs for almost every change in the cluster, so check the rarest condition first.
         let starts_on_node_removal = |protection: Protection| protection.settings.trigger == Trigger::OnNodeRemoval;
         !self.node_removals.is_empty()
@@ -212,7 +217,7 @@ impl State {
 
 impl Index {
     /// Calls `ask` with the facts about a pod that is being evicted. `synced` is copied into the facts.
-    pub fn victim<R>(
+    pub fn with_eviction_facts<R>(
         &self,
         namespace: &str,
         name: &str,
@@ -229,10 +234,10 @@ impl Index {
         let workload = deployment.filter(|_| protection.is_some()).map(|deployment| state.workload(deployment));
         let hold = get(&state.holds, namespace, &hold_name(HoldReason::Handover, &victim.name, &victim.uid))
             .filter(|hold| hold.spec.victim_uid == *victim.uid);
-        let mistake = if protection.is_none() { state.mistake_about(victim) } else { None };
+        let mistake = if protection.is_none() { state.annotation_error_for(victim) } else { None };
         let controller = self.controller.as_deref().and_then(|key| get(&state.deployments, &key.namespace, &key.name));
         ask(&Facts {
-            mistake: mistake.as_deref(),
+            opt_in_error: mistake.as_deref(),
             controller_is_stopped: controller.is_some_and(|controller| controller.replicas == 0),
             synced,
             victim: Some(victim),
@@ -244,7 +249,7 @@ impl Index {
 
     /// Calls `ask` with a workload whose handover is in progress or can start because of node removal. Returns `None`
     /// if the workload has no holds, no surge, and no pod whose node's removal can start a handover.
-    pub fn workload<R>(
+    pub fn with_workload<R>(
         &self,
         key: &WorkloadKey,
         default: &DefaultPolicy,
@@ -258,7 +263,7 @@ impl Index {
         let deployment = get(&state.deployments, &key.namespace, &key.name);
         if holds.is_empty()
             && !state.surged.contains(key)
-            && !deployment.is_some_and(|deployment| state.may_begin(deployment, default))
+            && !deployment.is_some_and(|deployment| state.node_removal_can_start_handover(deployment, default))
         {
             return None;
         }
@@ -269,11 +274,11 @@ impl Index {
     }
 
     /// Calls `ask` with a Deployment, whether or not it has a handover. Returns `None` if it is not cached.
-    pub fn deployment<R>(
+    pub fn with_deployment<R>(
         &self,
         key: &WorkloadKey,
         default: &DefaultPolicy,
-        ask: impl FnOnce(&Selected<'_>, &Workload<'_>, Vec<&HoldView>) -> R,
+        ask: impl FnOnce(&SelectedWorkload<'_>, &Workload<'_>, Vec<&HoldView>) -> R,
     ) -> Option<R> {
         let state = self.state.read();
         let deployment = get(&state.deployments, &key.namespace, &key.name)?;
@@ -283,11 +288,16 @@ impl Index {
 
     /// Calls `ask` with the holds of a new pod's workload (see [`derive_workload_name`]). Returns `None` if no
     /// handover is in progress.
-    pub fn new_pod<R>(&self, namespace: &str, workload: &str, ask: impl FnOnce(&Replacing<'_>) -> R) -> Option<R> {
+    pub fn with_new_pod_holds<R>(
+        &self,
+        namespace: &str,
+        workload: &str,
+        ask: impl FnOnce(&HandoverState<'_>) -> R,
+    ) -> Option<R> {
         let state = self.state.read();
         let holds: Vec<_> = state.holds_of(&WorkloadKey::new(namespace, workload)).collect();
         let runs = holds.iter().any(|hold| hold.status.phase != Phase::Completed);
-        runs.then(|| ask(&Replacing { holds: &holds, going: &state.nodes_being_removed() }))
+        runs.then(|| ask(&HandoverState { holds: &holds, leaving_nodes: &state.nodes_being_removed() }))
     }
 
     /// Returns whether a new pod's workload is protected. Returns false if the workload is not cached yet.
@@ -298,7 +308,7 @@ impl Index {
     }
 
     /// Returns the strategy of a new pod's workload, if Belay would hold this eviction client's evictions of its pods.
-    pub fn holds_new_pod(
+    pub fn strategy_if_held(
         &self,
         namespace: &str,
         workload: &str,
@@ -314,7 +324,7 @@ impl Index {
     }
 
     /// Calls `ask` for each policy in a namespace, sorted by name.
-    pub fn policies<R>(
+    pub fn map_policies<R>(
         &self,
         namespace: &str,
         default: &DefaultPolicy,
@@ -336,10 +346,10 @@ impl Index {
             deployments.sort_by(|one, other| one.deployment.name.cmp(&other.deployment.name));
             let last = deployments
                 .iter()
-                .flat_map(|selected| state.holds_of(&WorkloadKey::of(selected.deployment)))
+                .flat_map(|selected| state.holds_of(&WorkloadKey::for_workload(selected.deployment)))
                 .filter(|hold| hold.status.released_at.is_some())
                 .max_by_key(|hold| (hold.status.released_at, &hold.name));
-            answers.push(ask(&PolicyState { policy, deployments, last }));
+            answers.push(ask(&PolicyState { policy, deployments, last_released: last }));
         }
         answers
     }
@@ -360,7 +370,7 @@ impl Index {
             state.policies.keys().chain(state.deployments.keys()).chain(state.stateful_sets.keys()).cloned().collect()
         };
         for namespace in namespaces {
-            dirty.policies(&namespace);
+            dirty.mark_policies(&namespace);
         }
     }
 

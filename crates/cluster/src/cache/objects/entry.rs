@@ -10,17 +10,17 @@ use jiff::Timestamp;
 use serde::de::{DeserializeSeed as _, Error as _};
 
 /// The separator between namespace and name. Neither can contain it.
-const BETWEEN: char = '/';
+const SEPARATOR: char = '/';
 
 /// The fields that differ between the pods of a workload: UID, node, creation time, start time and annotations.
-type Own = (String, String, Option<Timestamp>, Option<Timestamp>, Annotations);
+type PerPodFields = (String, String, Option<Timestamp>, Option<Timestamp>, Annotations);
 
 /// A cached object. Entries are equal if they have the same namespace and name. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Entry(Arc<Kept>);
+pub struct Entry(Arc<EntryData>);
 
 #[derive(Debug)]
-struct Kept {
+struct EntryData {
     kind: Kind,
     key: Box<str>,
     version: Box<str>,
@@ -31,17 +31,17 @@ struct Kept {
 }
 
 pub(super) fn key(namespace: &str, name: &str) -> Box<str> {
-    format!("{namespace}{BETWEEN}{name}").as_str().into()
+    format!("{namespace}{SEPARATOR}{name}").as_str().into()
 }
 
 impl Entry {
-    pub(super) fn of(mut object: Object, share: impl FnOnce(&str) -> Arc<str>) -> Self {
+    pub(super) fn new(mut object: Object, share: impl FnOnce(&str) -> Arc<str>) -> Self {
         let (kind, meta) = (object.kind(), object.metadata_mut());
         let (key, version) = (key(&meta.namespace, &meta.name), meta.resource_version.as_str().into());
         let (own, common) = match &mut object {
             Object::Pod(pod) => {
-                forget_unread(pod);
-                let own = serde_json::to_string(&take_own(pod));
+                strip_unused_fields(pod);
+                let own = serde_json::to_string(&take_per_pod_fields(pod));
                 match serde_json::to_string(pod) {
                     Ok(common) => (own, Some(share(&common))),
                     Err(error) => (Err(error), None),
@@ -51,13 +51,13 @@ impl Entry {
         };
         // Copy the string, because shrinking it in place may not free the excess capacity.
         let own = own.map(|json| json.as_str().into()).map_err(|error| error.to_string().into());
-        Self(Arc::new(Kept { kind, key, version, own, common }))
+        Self(Arc::new(EntryData { kind, key, version, own, common }))
     }
 
     /// Creates an entry for an object that cannot be parsed. Without it, a plan would describe a different cluster.
     pub fn unreadable(kind: Kind, namespace: &str, name: &str, why: &str) -> Self {
         let (key, own) = (key(namespace, name), Err(why.into()));
-        Self(Arc::new(Kept { kind, key, version: Box::default(), own, common: None }))
+        Self(Arc::new(EntryData { kind, key, version: Box::default(), own, common: None }))
     }
 
     pub fn kind(&self) -> Kind {
@@ -66,19 +66,19 @@ impl Entry {
 
     /// Returns `NAMESPACE/NAME`, or only the name of a cluster-scoped object.
     pub fn name(&self) -> &str {
-        self.0.key.trim_start_matches(BETWEEN)
+        self.0.key.trim_start_matches(SEPARATOR)
     }
 
     /// Deserializes the object, including its `resourceVersion`.
     pub fn object(&self) -> serde_json::Result<Object> {
-        let Kept { kind, key, version, own, common } = &*self.0;
+        let EntryData { kind, key, version, own, common } = &*self.0;
         let own = own.as_ref().map_err(serde_json::Error::custom)?;
         let mut object = kind.deserialize(&mut serde_json::Deserializer::from_str(common.as_deref().unwrap_or(own)))?;
         if let Object::Pod(pod) = &mut object {
             let Pod { metadata: meta, spec, status } = &mut **pod;
             (meta.uid, spec.node_name, meta.creation_timestamp, status.start_time, meta.annotations) =
-                serde_json::from_str::<Own>(own)?;
-            key.split_once(BETWEEN).unwrap_or_default().1.clone_into(&mut meta.name);
+                serde_json::from_str::<PerPodFields>(own)?;
+            key.split_once(SEPARATOR).unwrap_or_default().1.clone_into(&mut meta.name);
         }
         object.metadata_mut().resource_version = version.to_string();
         Ok(object)
@@ -90,14 +90,14 @@ impl Entry {
     }
 }
 
-fn take_own(Pod { metadata: meta, spec, status }: &mut Pod) -> Own {
+fn take_per_pod_fields(Pod { metadata: meta, spec, status }: &mut Pod) -> PerPodFields {
     meta.name.clear();
     let (uid, node) = (take(&mut meta.uid), take(&mut spec.node_name));
     (uid, node, meta.creation_timestamp.take(), status.start_time.take(), take(&mut meta.annotations))
 }
 
 /// Removes fields that vary between pods or over time and do not affect a plan.
-fn forget_unread(pod: &mut Pod) {
+fn strip_unused_fields(pod: &mut Pod) {
     // The ServiceAccount token volume has a different name in each pod.
     pod.spec.volumes.retain(|volume| volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some());
     pod.status.conditions.retain(|condition| belay_simulate::objects::POD_CONDITIONS.contains(&&*condition.type_));

@@ -23,26 +23,26 @@ fn cache() -> (Objects, watch::Receiver<u64>) {
 }
 
 #[test]
-fn a_pod_comes_back_as_it_went_in() {
+fn pod_round_trips() {
     let claimed = json!({"spec": {"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]}});
     assert_eq!(cache().0.entry(pod(1, &claimed)).object().unwrap(), pod(1, &claimed));
 }
 
 #[test]
-fn the_pods_of_a_workload_share_one_text_and_those_of_the_past_are_forgotten() {
+fn workload_pods_share_json_and_unused_json_is_freed() {
     let (objects, _) = cache();
     let token = |number| json!({"spec": {"volumes": [{"name": format!("kube-api-access-{number}")}]}});
     objects.sink(Kind::Pod).replace((0..50).map(|number| objects.entry(pod(number, &token(number)))).collect());
     assert_eq!((objects.all().len(), objects.common.lock().texts.len()), (50, 1));
-    for release in 0..UNUSED * 4 {
+    for release in 0..GC_SLACK * 4 {
         let labels = json!({"metadata": {"labels": {"release": release.to_string()}}});
         objects.sink(Kind::Pod).apply(objects.entry(pod(0, &labels)));
     }
-    assert!(objects.common.lock().texts.len() < UNUSED * 2);
+    assert!(objects.common.lock().texts.len() < GC_SLACK * 2);
 }
 
 #[test]
-fn only_what_the_planner_reads_is_a_change_and_the_version_is_always_the_last() {
+fn only_planner_fields_count_as_change_and_version_is_latest() {
     let ready = |status, at| json!([{"type": "Ready", "status": status, "lastTransitionTime": at}]);
     let table = [
         (json!({"metadata": {"annotations": {"example.com/seen": "now"}}}), false),

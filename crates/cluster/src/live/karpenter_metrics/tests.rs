@@ -4,7 +4,7 @@ use super::*;
 use crate::testing::{ApiServer, Reply};
 
 #[tokio::test]
-async fn a_pod_that_only_has_karpenters_label_is_not_asked_in_its_place() {
+async fn labeled_pod_in_other_namespace_does_not_replace_karpenter() {
     let table: [(&[&str], _); 4] = [
         (&[], Ok(None)),
         (&["infra"], Err("pod infra/k: forbidden".to_owned())),
@@ -22,7 +22,7 @@ async fn a_pod_that_only_has_karpenters_label_is_not_asked_in_its_place() {
                 "spec": {"containers": [{"name": "c", "ports": [{"name": "http-metrics", "containerPort": 8080}]}]}})
         };
         let pods = json!({"metadata": {}, "items": namespaces.iter().map(pod).collect::<Vec<_>>()});
-        let api = ApiServer::start(move |asked| match &*asked.what {
+        let api = ApiServer::start(move |asked| match &*asked.method_and_path {
             "GET /api/v1/pods" => Reply::Json(pods.clone()),
             _ => Reply::Status(403, "forbidden"),
         });

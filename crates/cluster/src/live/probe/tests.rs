@@ -5,7 +5,7 @@ use k8s_openapi::ByteString;
 use serde_json::Value;
 
 use super::*;
-use crate::testing::{ApiServer, Asked, Reply};
+use crate::testing::{ApiServer, RecordedRequest, Reply};
 
 const CONFIGURATION: &str = "GET /apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations/belay";
 const ALL: &str = "GET /apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations";
@@ -40,35 +40,35 @@ fn prober(api: &ApiServer) -> Prober {
 }
 
 /// Returns a reply with an unrelated warning followed by a replica's echo.
-fn answered(asked: &Asked) -> Reply {
+fn answered(asked: &RecordedRequest) -> Reply {
     let nonce = asked.body["metadata"]["annotations"][ANNOTATION].as_str().unwrap();
     Reply::NoSuchPod(vec!["policy/v1beta1 is old".into(), echo(nonce, "belay-webhook-1").unwrap()])
 }
 
 /// Runs a probe against these replies. Returns the outcome and the number of eviction requests.
-async fn found(configuration: Reply, evict: fn(&Asked) -> Reply) -> (Found, usize) {
-    let api = ApiServer::start(move |asked| match &*asked.what {
+async fn run_probe(configuration: Reply, evict: fn(&RecordedRequest) -> Reply) -> (ProbeOutcome, usize) {
+    let api = ApiServer::start(move |asked| match &*asked.method_and_path {
         CONFIGURATION => configuration.clone(),
         EVICT => evict(asked),
         what => panic!("{what}"),
     })
     .await;
     let report = prober(&api).probe().await;
-    let evictions = api.asked().into_iter().filter(|asked| asked.what == EVICT);
+    let evictions = api.take_requests().into_iter().filter(|asked| asked.method_and_path == EVICT);
     (report, evictions.count())
 }
 
 #[tokio::test]
-async fn what_is_asked_for_evicts_nothing() {
-    let api = ApiServer::start(|asked| match &*asked.what {
+async fn probe_eviction_is_a_dry_run() {
+    let api = ApiServer::start(|asked| match &*asked.method_and_path {
         CONFIGURATION => Reply::Json(configuration()),
         _ => answered(asked),
     })
     .await;
     let verdict = Verdict::Reached { replica: "belay-webhook-1".into() };
-    assert_eq!(prober(&api).probe().await, Found { verdict, unread: None });
-    let asked = api.asked();
-    assert_eq!(asked.iter().map(|asked| &*asked.what).collect::<Vec<_>>(), [CONFIGURATION, EVICT]);
+    assert_eq!(prober(&api).probe().await, ProbeOutcome { verdict, unread: None });
+    let asked = api.take_requests();
+    assert_eq!(asked.iter().map(|asked| &*asked.method_and_path).collect::<Vec<_>>(), [CONFIGURATION, EVICT]);
     assert_eq!(asked[1].query["dryRun"], "All");
     let nonce = asked[1].body["metadata"]["annotations"][ANNOTATION].clone();
     let eviction = json!({
@@ -78,11 +78,11 @@ async fn what_is_asked_for_evicts_nothing() {
     });
     assert_eq!(asked[1].body, eviction);
     assert_eq!(prober(&api).probe().await.verdict.result(), "Reached");
-    assert_ne!(api.asked()[1].body["metadata"]["annotations"][ANNOTATION], nonce, "a nonce is never reused");
+    assert_ne!(api.take_requests()[1].body["metadata"]["annotations"][ANNOTATION], nonce, "a nonce is never reused");
 }
 
 #[tokio::test]
-async fn what_the_api_server_says_is_understood() {
+async fn api_server_responses_map_to_verdicts() {
     let good = || Reply::Json(configuration());
     let without = |name: &str| {
         let mut configuration = configuration();
@@ -94,7 +94,7 @@ async fn what_the_api_server_says_is_understood() {
         configuration["webhooks"][0]["clientConfig"]["caBundle"] = json!(ByteString(b"others".to_vec()));
         Reply::Json(configuration)
     };
-    let silent: fn(&Asked) -> Reply = |_| Reply::NoSuchPod(Vec::new());
+    let silent: fn(&RecordedRequest) -> Reply = |_| Reply::NoSuchPod(Vec::new());
     let missed = Verdict::NotReached;
     let table = [
         ("the webhook was not called", good(), silent, missed(NotReachedReason::Silent), 1),
@@ -131,19 +131,23 @@ async fn what_the_api_server_says_is_understood() {
         ),
     ];
     for (name, configuration, evict, verdict, evictions) in table {
-        assert_eq!(found(configuration, evict).await, (Found { verdict, unread: None }, evictions), "{name}");
+        assert_eq!(
+            run_probe(configuration, evict).await,
+            (ProbeOutcome { verdict, unread: None }, evictions),
+            "{name}"
+        );
     }
 }
 
 #[tokio::test]
-async fn who_may_not_read_the_configuration_is_told_what_a_replica_said_and_that_the_entries_were_not_compared() {
-    let (report, _) = found(Reply::Status(403, "you may not"), answered).await;
+async fn unreadable_configuration_is_reported_with_verdict() {
+    let (report, _) = run_probe(Reply::Status(403, "you may not"), answered).await;
     assert_eq!(report.verdict, Verdict::Reached { replica: "belay-webhook-1".into() });
     assert!(report.unread.as_ref().is_some_and(|why| why.contains("you may not")), "{report:?}");
 }
 
 #[tokio::test]
-async fn belays_are_found_by_their_canaries_and_without_one_by_their_entry_of_evictions() {
+async fn installations_are_found_by_canary_or_eviction_entry() {
     let named = |name: &str, namespace: &str| {
         let mut configuration = configuration();
         configuration["metadata"]["name"] = json!(name);
@@ -156,18 +160,18 @@ async fn belays_are_found_by_their_canaries_and_without_one_by_their_entry_of_ev
     foreign["webhooks"] = json!([]);
     let items = json!([named("belay", "belay-system"), other, foreign, named("rope", "platform")]);
     let list = json!({ "kind": "ValidatingWebhookConfigurationList", "metadata": {}, "items": items });
-    let api = ApiServer::start(move |asked| match &*asked.what {
+    let api = ApiServer::start(move |asked| match &*asked.method_and_path {
         ALL => Reply::Json(list.clone()),
         what => panic!("{what}"),
     })
     .await;
     let expected = [("belay-system", "belay"), ("belay-system", "other"), ("platform", "rope")];
     let expected = expected.map(|(namespace, name)| (namespace.to_owned(), name.to_owned()));
-    assert_eq!(find(&api.client).await.unwrap(), expected);
+    assert_eq!(find_installations(&api.client).await.unwrap(), expected);
 }
 
 #[test]
-fn texts_are_found_in_warnings_however_they_are_packed() {
+fn warning_headers_are_parsed_separate_or_joined() {
     let table: &[(&[&str], &[&str])] = &[
         (&[], &[]),
         (&[r#"299 - "one""#, r#"299 - "two""#], &["one", "two"]),

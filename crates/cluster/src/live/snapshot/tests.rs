@@ -1,14 +1,14 @@
 use serde_json::json;
 
 use super::*;
-use crate::testing::{ApiServer, Asked, Kind as Served, Reply};
+use crate::testing::{ApiServer, Kind as Served, RecordedRequest, Reply};
 
 const NOW: Timestamp = Timestamp::UNIX_EPOCH;
 
 /// The kinds that the fake API server serves in addition to the core group. Karpenter is not installed.
 const SERVED: [Served; 2] = [
-    Served::in_namespaces(["policy", "v1", "PodDisruptionBudget", "poddisruptionbudgets"]),
-    Served::of_cluster(["storage.k8s.io", "v1", "StorageClass", "storageclasses"]),
+    Served::namespaced(["policy", "v1", "PodDisruptionBudget", "poddisruptionbudgets"]),
+    Served::cluster_scoped(["storage.k8s.io", "v1", "StorageClass", "storageclasses"]),
 ];
 
 fn version() -> Reply {
@@ -33,21 +33,23 @@ fn empty() -> Reply {
     Reply::Json(json!({"kind": "List", "apiVersion": "v1", "metadata": {}, "items": null}))
 }
 
-async fn read(answer: impl Fn(&Asked) -> Reply + Send + Sync + 'static) -> (kube::Result<Cluster>, Vec<Asked>) {
+async fn read(
+    answer: impl Fn(&RecordedRequest) -> Reply + Send + Sync + 'static,
+) -> (kube::Result<Cluster>, Vec<RecordedRequest>) {
     let api = ApiServer::serving(&SERVED, answer).await;
     let cluster = super::read(&api.client, "belay-system", NOW).await;
-    (cluster, api.asked())
+    (cluster, api.take_requests())
 }
 
 fn names(cluster: Cluster) -> Vec<String> {
     let mut names = Vec::new();
-    cluster.give(&mut |object| names.push(object.metadata().name.clone())).unwrap();
+    cluster.for_each_object(&mut |object| names.push(object.metadata().name.clone())).unwrap();
     names
 }
 
 #[tokio::test]
-async fn a_cluster_is_read_page_by_page_and_what_may_not_be_read_is_told() {
-    let (cluster, asked) = read(|asked| match (&*asked.what, asked.query.get("continue").map(String::as_str)) {
+async fn lists_are_paginated_and_forbidden_kinds_are_recorded() {
+    let (cluster, asked) = read(|asked| match (&*asked.method_and_path, asked.query.get("continue").map(String::as_str)) {
         ("GET /version", _) => version(),
         ("GET /api/v1/pods", None) => page("Pod", &["a", "b"], "2"),
         ("GET /api/v1/pods", Some("2")) => page("Pod", &["c"], ""),
@@ -59,17 +61,18 @@ async fn a_cluster_is_read_page_by_page_and_what_may_not_be_read_is_told() {
     })
     .await;
     let cluster = cluster.unwrap();
-    let header = cluster.about.header.clone().unwrap();
+    let header = cluster.info.header.clone().unwrap();
     assert_eq!((header.taken_at, header.server_version.as_deref()), (Some(NOW), Some("v1.36.1")));
     assert_eq!(header.unread, [Unread { kind: "Event".into(), message: "events is forbidden".into() }]);
-    assert!(cluster.about.has_read(Kind::NodePool), "a kind that is not served has no objects");
-    assert!(cluster.about.has_read(Kind::Pod) && !cluster.about.has_read(Kind::Event));
-    assert_eq!(cluster.about.why_unread("Event"), Some("events is forbidden"));
-    assert_eq!(cluster.about.configurations[0].text, "a: b");
+    assert!(cluster.info.has_read(Kind::NodePool), "a kind that is not served has no objects");
+    assert!(cluster.info.has_read(Kind::Pod) && !cluster.info.has_read(Kind::Event));
+    assert_eq!(cluster.info.why_unread("Event"), Some("events is forbidden"));
+    assert_eq!(cluster.info.configurations[0].text, "a: b");
     assert_eq!(names(cluster), ["a", "b", "c"]);
 
-    assert!(asked.iter().all(|asked| asked.what.starts_with("GET ")), "{asked:?}");
-    let of = |path: &str| asked.iter().find(|asked| asked.what == format!("GET {path}")).unwrap().query.clone();
+    assert!(asked.iter().all(|asked| asked.method_and_path.starts_with("GET ")), "{asked:?}");
+    let of =
+        |path: &str| asked.iter().find(|asked| asked.method_and_path == format!("GET {path}")).unwrap().query.clone();
     assert_eq!(of("/api/v1/pods")["limit"], "500");
     assert_eq!(of("/api/v1/events")["fieldSelector"], "reason=Nominated");
     assert_eq!(of("/apis/policy/v1/poddisruptionbudgets")["limit"], "500");
@@ -77,10 +80,11 @@ async fn a_cluster_is_read_page_by_page_and_what_may_not_be_read_is_told() {
 }
 
 #[tokio::test]
-async fn a_list_that_grew_too_old_is_begun_anew_once() {
+async fn expired_list_is_restarted_once() {
     let expire = |times: usize| {
         let left = std::sync::atomic::AtomicUsize::new(times);
-        move |asked: &Asked| match (&*asked.what, asked.query.get("continue").map(String::as_str)) {
+        move |asked: &RecordedRequest| match (&*asked.method_and_path, asked.query.get("continue").map(String::as_str))
+        {
             ("GET /version", _) => version(),
             ("GET /api/v1/pods", None) => page("Pod", &["a"], "2"),
             ("GET /api/v1/pods", Some(_)) => {
@@ -95,36 +99,36 @@ async fn a_list_that_grew_too_old_is_begun_anew_once() {
     let (cluster, _) = read(expire(1)).await;
     assert_eq!(names(cluster.unwrap()), ["a", "b"]);
     let (cluster, _) = read(expire(2)).await;
-    let unread = cluster.unwrap().about.header.unwrap().unread;
+    let unread = cluster.unwrap().info.header.unwrap().unread;
     assert_eq!(unread, [Unread { kind: "Pod".into(), message: "too old".into() }]);
 }
 
 #[tokio::test]
-async fn who_may_read_nothing_is_told_why() {
-    let (cluster, _) = read(|asked| match &*asked.what {
+async fn missing_permissions_are_reported() {
+    let (cluster, _) = read(|asked| match &*asked.method_and_path {
         "GET /version" => version(),
         _ => Reply::Status(403, "it is forbidden"),
     })
     .await;
     // Kinds that are not served are treated as read, so the read does not fail.
-    let header = cluster.unwrap().about.header.unwrap();
+    let header = cluster.unwrap().info.header.unwrap();
     assert!(header.unread.iter().any(|unread| unread.kind == "Node" && unread.message == "it is forbidden"));
     let (cluster, _) = read(|_| Reply::Status(401, "Unauthorized")).await;
     assert_eq!(describe(&cluster.unwrap_err()), "Unauthorized");
 }
 
 #[tokio::test]
-async fn each_kind_of_devices_is_read_in_the_version_that_serves_it() {
+async fn device_kinds_are_read_in_their_served_version() {
     const DEVICES: [Served; 3] = [
-        Served::of_cluster(["resource.k8s.io", "v1beta1", "ResourceSlice", "resourceslices"]),
-        Served::in_namespaces(["resource.k8s.io", "v1beta1", "ResourceClaim", "resourceclaims"]),
-        Served::of_cluster(["resource.k8s.io", "v1alpha3", "DeviceTaintRule", "devicetaintrules"]),
+        Served::cluster_scoped(["resource.k8s.io", "v1beta1", "ResourceSlice", "resourceslices"]),
+        Served::namespaced(["resource.k8s.io", "v1beta1", "ResourceClaim", "resourceclaims"]),
+        Served::cluster_scoped(["resource.k8s.io", "v1alpha3", "DeviceTaintRule", "devicetaintrules"]),
     ];
     let one = |version: &str, kind: &str, name: &str| {
         Reply::Json(json!({"kind": format!("{kind}List"), "apiVersion": format!("resource.k8s.io/{version}"),
             "items": [{"metadata": {"name": name}}]}))
     };
-    let api = ApiServer::serving(&DEVICES, move |asked: &Asked| match &*asked.what {
+    let api = ApiServer::serving(&DEVICES, move |asked: &RecordedRequest| match &*asked.method_and_path {
         "GET /version" => version(),
         "GET /apis/resource.k8s.io/v1beta1/resourceslices" => one("v1beta1", "ResourceSlice", "slice"),
         "GET /apis/resource.k8s.io/v1alpha3/devicetaintrules" => one("v1alpha3", "DeviceTaintRule", "rule"),
@@ -133,8 +137,8 @@ async fn each_kind_of_devices_is_read_in_the_version_that_serves_it() {
     })
     .await;
     let cluster = super::read(&api.client, "belay-system", NOW).await.unwrap();
-    assert!(cluster.about.has_read(Kind::DeviceClass), "a kind that is not served has no objects");
-    assert!(!cluster.about.has_read(Kind::ResourceClaim));
-    assert_eq!(cluster.about.why_unread("ResourceClaim"), Some("resourceclaims is forbidden"));
+    assert!(cluster.info.has_read(Kind::DeviceClass), "a kind that is not served has no objects");
+    assert!(!cluster.info.has_read(Kind::ResourceClaim));
+    assert_eq!(cluster.info.why_unread("ResourceClaim"), Some("resourceclaims is forbidden"));
     assert_eq!(names(cluster), ["slice", "rule"]);
 }

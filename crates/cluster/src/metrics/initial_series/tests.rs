@@ -2,7 +2,7 @@ use crate::metrics::Metrics;
 use webhook_server::Telemetry;
 
 #[test]
-fn what_alerts_count_begins_with_zero() {
+fn series_used_by_alerts_start_at_zero() {
     let metrics = Metrics::default();
     metrics.register(Telemetry::register);
     let text = metrics.encode().unwrap();

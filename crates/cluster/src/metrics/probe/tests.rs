@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn what_is_not_known_is_not_served() {
+fn unknown_values_are_not_exported() {
     let metrics = Metrics::default();
     let served = |name: &str| {
         let text = metrics.encode().unwrap();
@@ -19,7 +19,7 @@ fn what_is_not_known_is_not_served() {
     assert_eq!((served(reached), served(last).as_deref()), (None, Some("20.0")));
     metrics.probed("NotReached", Some(false), at(40));
     assert_eq!((served(reached).as_deref(), served(last).as_deref()), (Some("0"), Some("20.0")));
-    metrics.no_probe();
+    metrics.clear_probe();
     assert_eq!((served(reached), served(last).as_deref()), (None, Some("20.0")), "another replica is the leader");
     assert_eq!(served("belay_probes_total{result=\"NotReached\"}").as_deref(), Some("2"));
 }

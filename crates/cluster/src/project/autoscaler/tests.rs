@@ -23,7 +23,7 @@ fn target(autoscaler: &Autoscaler) -> Option<&str> {
 }
 
 #[test]
-fn an_autoscaler_governs_the_deployment_that_its_target_names() {
+fn autoscaler_governs_its_target_deployment() {
     let spec = |version: &str, kind: &str| json!({"scaleTargetRef": {"apiVersion": version, "kind": kind, "name": "web"}, "minReplicas": 2, "maxReplicas": 9});
     let web = horizontal_of(&json!({}), &spec("apps/v1", "Deployment")).view.unwrap();
     assert_eq!((web.scaler_kind, web.target.as_str()), (ScalerKind::HorizontalPodAutoscaler, "web"));
@@ -45,7 +45,7 @@ fn an_autoscaler_governs_the_deployment_that_its_target_names() {
 }
 
 #[test]
-fn what_keda_makes_of_a_scaled_object_is_kedas_whatever_stands_on_it() {
+fn keda_owned_hpa_is_ignored_even_with_surge() {
     let spec =
         json!({"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}, "maxReplicas": 9});
     let owner = |version: &str, controller: bool| {
@@ -61,7 +61,7 @@ fn what_keda_makes_of_a_scaled_object_is_kedas_whatever_stands_on_it() {
 }
 
 #[test]
-fn a_scaled_object_is_read_with_kedas_defaults() {
+fn scaled_object_uses_keda_defaults() {
     let bare = scaled_of(&json!({}), &json!({"scaleTargetRef": {"name": "web"}})).view.unwrap();
     assert_eq!((bare.scaler_kind, bare.target.as_str()), (ScalerKind::ScaledObject, "web"));
     assert_eq!((bare.minimum, bare.maximum, bare.paused), (None, 100, false));
@@ -81,7 +81,7 @@ fn a_scaled_object_is_read_with_kedas_defaults() {
 }
 
 #[test]
-fn a_scaled_object_is_paused_where_keda_says_so() {
+fn scaled_object_pause_follows_keda_annotations() {
     let table = [
         (json!({}), false),
         (json!({KEDA_PAUSED: "true"}), true),

@@ -57,7 +57,7 @@ fn runner() -> DynamicObject {
 }
 
 #[test]
-fn an_owner_keeps_what_is_read_and_when_its_job_was_written() {
+fn owner_keeps_read_fields_and_job_write_times() {
     let rule = runner_rule();
     let job_fields = rule.spec.owner.as_ref().unwrap().job_fields.clone();
     let owner = owner(&runner(), &OwnerFields { read: rule.owner_fields.clone(), job_fields });
@@ -78,7 +78,7 @@ fn an_owner_keeps_what_is_read_and_when_its_job_was_written() {
 }
 
 #[test]
-fn an_expression_sees_no_managed_fields() {
+fn expression_input_omits_managed_fields() {
     let owner = owner(&runner(), &OwnerFields { read: Fields::All, job_fields: vec![] });
     assert_eq!(owner.object["metadata"].get("managedFields"), None);
     assert_eq!(owner.object["metadata"]["creationTimestamp"], "2026-11-30T09:58:00Z");
@@ -87,7 +87,7 @@ fn an_expression_sees_no_managed_fields() {
 }
 
 #[test]
-fn a_field_was_last_written_when_the_latest_of_its_managers_was() {
+fn last_written_uses_latest_manager() {
     let ledger: Vec<ManagedFieldsEntry> = serde_json::from_value(json!([
         {"manager": "a", "time": "2026-11-30T10:00:00Z", "fieldsV1": {"f:status": {"f:job": {"f:id": {}}}}},
         {"manager": "b", "time": "2026-11-30T11:00:00Z", "fieldsV1": {"f:status": {"f:job": {"f:name": {}}, "f:run": {}}}},
@@ -155,7 +155,7 @@ fn runner_pod() -> Value {
 }
 
 #[test]
-fn a_pod_keeps_what_its_rule_reads_and_what_belay_writes() {
+fn pod_keeps_fields_that_rule_reads_and_belay_writes() {
     let of_spec = testing::rules(
         "- {name: one, podSelector: {matchLabels: {a: b}}, states: [{state: Busy, when: pod.status.phase == 'x'}]}",
     );
@@ -190,7 +190,7 @@ fn a_pod_keeps_what_its_rule_reads_and_what_belay_writes() {
 }
 
 #[test]
-fn an_odd_pod_is_read_as_far_as_it_goes() {
+fn malformed_pod_is_projected_with_defaults() {
     let rule = runner_rule();
     let seen = |json: Value| pod(&object(json), &rule, now());
     let nothing = BusyPod {
@@ -276,7 +276,7 @@ fn an_odd_pod_is_read_as_far_as_it_goes() {
 }
 
 #[test]
-fn an_odd_owner_is_read_as_far_as_it_goes() {
+fn malformed_owner_is_projected_with_defaults() {
     let fields = OwnerFields { read: Fields::All, job_fields: vec!["status.jobId".into()] };
     let table = [
         ("nothing", json!({}), json!({"metadata": {}})),
@@ -301,7 +301,7 @@ fn an_odd_owner_is_read_as_far_as_it_goes() {
 }
 
 #[test]
-fn a_linked_pod_names_the_other_by_its_label() {
+fn linked_pod_target_comes_from_label() {
     let fields = Fields::default();
     let pod = |labels: Value, phase: Value| {
         object(json!({
@@ -311,7 +311,7 @@ fn a_linked_pod_names_the_other_by_its_label() {
         }))
     };
     let of = |labels, phase| linked(&pod(labels, phase), "runner-pod", &fields);
-    let expected = Linked {
+    let expected = LinkedPod {
         namespace: "ci".into(),
         name: "w-workflow".into(),
         to: "w".into(),
@@ -324,7 +324,7 @@ fn a_linked_pod_names_the_other_by_its_label() {
     assert_eq!(of(to_w(), json!(null)), Some(expected.clone()), "a pod that has not started is active");
     assert_eq!(of(to_w(), json!("Unknown")), Some(expected.clone()), "a pod on an unreachable node may be active");
     for phase in ["Succeeded", "Failed"] {
-        assert_eq!(of(to_w(), json!(phase)), Some(Linked { finished: true, ..expected.clone() }), "{phase}");
+        assert_eq!(of(to_w(), json!(phase)), Some(LinkedPod { finished: true, ..expected.clone() }), "{phase}");
     }
     for labels in [json!(null), json!({}), json!({"other": "w"})] {
         assert_eq!(of(labels.clone(), json!("Running")), None, "{labels}");
@@ -336,7 +336,7 @@ fn a_linked_pod_names_the_other_by_its_label() {
 }
 
 #[test]
-fn of_labels_and_annotations_those_are_kept_that_belay_may_write() {
+fn marks_keeps_only_keys_that_belay_writes() {
     let meta = |json: Value| serde_json::from_value::<ObjectMeta>(json).unwrap();
     // Belay writes each key as either a label or an annotation, never both.
     let both = meta(json!({
@@ -352,7 +352,7 @@ fn of_labels_and_annotations_those_are_kept_that_belay_may_write() {
 }
 
 #[test]
-fn a_pod_that_is_killed_while_it_runs_has_not_ended() {
+fn pod_deleted_while_running_stays_running() {
     let of = |deleted: Value, finished: &[&str]| {
         let containers: Vec<_> =
             finished.iter().map(|at| json!({"state": {"terminated": {"finishedAt": at}}})).collect();

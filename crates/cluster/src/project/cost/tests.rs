@@ -58,16 +58,16 @@ fn annotated(annotations: &Value) -> Value {
     with(&json!({"metadata": {"annotations": annotations}}))
 }
 
-fn read_as(raw: Value, left_out: &LeftOut) -> KnownPod {
+fn read_as(raw: Value, left_out: &CostExclusions) -> KnownPod {
     pod(&serde_json::from_value(raw).unwrap(), left_out, now())
 }
 
 fn read(raw: Value) -> KnownPod {
-    read_as(raw, &LeftOut::default())
+    read_as(raw, &CostExclusions::default())
 }
 
 #[test]
-fn a_pod_is_read_as_it_stands() {
+fn pod_fields_are_projected() {
     let known = read(annotated(&json!({COST: "-9", MANAGED: record("-9"), "note": "x"})));
     let expected = KnownPod {
         pod: CostPod {
@@ -98,7 +98,7 @@ fn a_pod_is_read_as_it_stands() {
 }
 
 #[test]
-fn a_pod_that_says_nothing_is_new_unbound_and_nobodys() {
+fn empty_pod_is_new_unbound_and_unowned() {
     let known = read(json!({"metadata": {}}));
     let pod = &known.pod;
     assert_eq!((&pod.set, &pod.node, pod.phase, pod.created), (&None, &None, PodPhase::Pending, now()));
@@ -108,7 +108,7 @@ fn a_pod_that_says_nothing_is_new_unbound_and_nobodys() {
 }
 
 #[test]
-fn what_is_not_ready_says_since_when() {
+fn readiness_includes_transition_time() {
     let ready = |conditions: Value| read(with(&json!({"status": {"conditions": conditions}}))).pod.readiness;
     let nine = Some(at("2026-11-30T09:00:00Z"));
     let of = |status: &str| json!([{"type": "Ready", "status": status, "lastTransitionTime": "2026-11-30T09:00:00Z"}]);
@@ -126,14 +126,14 @@ fn what_is_not_ready_says_since_when() {
 }
 
 #[test]
-fn a_terminating_and_a_finished_pod_say_so() {
+fn terminating_and_finished_pods_are_detected() {
     assert!(read(with(&json!({"metadata": {"deletionTimestamp": "2026-11-30T11:59:00Z"}}))).pod.terminating);
     assert!(!read(raw_pod()).pod.terminating);
     assert_eq!(read(with(&json!({"status": {"phase": "Succeeded"}}))).pod.phase, PodPhase::Succeeded);
 }
 
 #[test]
-fn a_priority_is_read_as_it_is() {
+fn priority_is_preserved() {
     for priority in [i32::MIN, -10, 0, 2_000_001_000] {
         assert_eq!(read(with(&json!({"spec": {"priority": priority}}))).pod.priority, priority);
     }
@@ -151,25 +151,25 @@ const BUSY: &str = "
   hints: {deletionCost: true}
 ";
 
-fn left_out() -> LeftOut {
+fn test_exclusions() -> CostExclusions {
     let (rules, selects) = testing::rules(BUSY);
     let excluded = Rules { excluded_namespaces: vec!["shut".to_owned()], ..Rules::default() };
-    LeftOut::of(excluded, &selects, &rules)
+    CostExclusions::new(excluded, &selects, &rules)
 }
 
 #[test]
-fn whose_a_value_is_the_record_says_and_a_busy_rule_that_writes_costs_as_a_user_would() {
+fn cost_owner_follows_record_and_busy_rules() {
     let theirs = |value, replaced| CostOwner::Theirs { value, replaced };
     let given_up = json!({COST: null}).to_string();
     // Columns: annotations, the cost's owner if only ranking writes it, and its owner if a busy rule writes it.
     let table = [
-        ("nothing", json!({}), CostOwner::Absent, CostOwner::OtherPart(0)),
+        ("nothing", json!({}), CostOwner::Absent, CostOwner::Handover(0)),
         ("a user's", json!({COST: "100"}), theirs(100, false), theirs(100, false)),
         ("a user's that is no number", json!({COST: "low"}), theirs(0, false), theirs(0, false)),
-        ("ours", json!({COST: "-9", MANAGED: record("-9")}), CostOwner::Ours(-9), CostOwner::OtherPart(-9)),
+        ("ours", json!({COST: "-9", MANAGED: record("-9")}), CostOwner::Ours(-9), CostOwner::Handover(-9)),
         ("ours, replaced", json!({COST: "5", MANAGED: record("-9")}), theirs(5, true), theirs(5, false)),
-        ("ours, taken away", json!({MANAGED: record("-9")}), CostOwner::Stripped(-9), CostOwner::OtherPart(0)),
-        ("given up", json!({MANAGED: given_up}), CostOwner::GivenUp, CostOwner::OtherPart(0)),
+        ("ours, taken away", json!({MANAGED: record("-9")}), CostOwner::Stripped(-9), CostOwner::Handover(0)),
+        ("given up", json!({MANAGED: given_up}), CostOwner::GivenUp, CostOwner::Handover(0)),
         (
             "a record of other keys",
             json!({COST: "-9", MANAGED: "{\"x\":\"-9\"}"}),
@@ -178,7 +178,7 @@ fn whose_a_value_is_the_record_says_and_a_busy_rule_that_writes_costs_as_a_user_
         ),
         ("an invalid record", json!({COST: "-9", MANAGED: "-9"}), theirs(-9, false), theirs(-9, false)),
     ];
-    let left_out = left_out();
+    let left_out = test_exclusions();
     for (name, annotations, ranked, busy) in table {
         let cost_owner = |labels: Value, namespace: &str| {
             let mut raw = annotated(&annotations);
@@ -197,7 +197,7 @@ fn whose_a_value_is_the_record_says_and_a_busy_rule_that_writes_costs_as_a_user_
 }
 
 #[test]
-fn a_pod_is_of_its_replica_set_unless_its_namespace_is_excluded() {
+fn pod_belongs_to_replica_set_unless_namespace_is_excluded() {
     let table = [
         ("a ReplicaSet's", owner("apps/v1", "ReplicaSet", true), "shop", true),
         ("in an excluded namespace", owner("apps/v1", "ReplicaSet", true), "shut", false),
@@ -208,12 +208,12 @@ fn a_pod_is_of_its_replica_set_unless_its_namespace_is_excluded() {
     ];
     for (name, owners, namespace, is_of_set) in table {
         let raw = with(&json!({"metadata": {"ownerReferences": owners, "namespace": namespace}}));
-        assert_eq!(read_as(raw, &left_out()).pod.set.is_some(), is_of_set, "{name}");
+        assert_eq!(read_as(raw, &test_exclusions()).pod.set.is_some(), is_of_set, "{name}");
     }
 }
 
 #[test]
-fn containers_and_sidecars_are_counted_by_the_one_that_restarted_most() {
+fn restarts_are_maximum_per_container_type() {
     let statuses = |counts: &[(&str, i32)]| -> Value {
         counts.iter().map(|(name, count)| json!({"name": name, "restartCount": count})).collect()
     };
@@ -234,7 +234,7 @@ fn containers_and_sidecars_are_counted_by_the_one_that_restarted_most() {
 }
 
 #[test]
-fn a_pod_keeps_its_node_for_reasons_of_its_own_and_some_of_them_end() {
+fn pod_annotations_block_node_removal_until_expiry() {
     let forever = |hold: PodHold| (Some(hold), None);
     let until = |time: &str| (Some(PodHold::DoNotDisrupt), Some(at(time)));
     let nothing = (None, None);
@@ -276,7 +276,7 @@ fn a_pod_keeps_its_node_for_reasons_of_its_own_and_some_of_them_end() {
 }
 
 #[test]
-fn only_what_would_have_to_run_elsewhere_is_movable_and_must_have_a_controller() {
+fn only_reschedulable_pods_are_movable_and_need_controller() {
     let mirror = json!({MIRROR_ANNOTATION: "m"});
     let unsafe_mirror = json!({MIRROR_ANNOTATION: "m", SAFE: "false"});
     let stays = json!({MIRROR_ANNOTATION: "m", DO_NOT_DISRUPT: "true"});
@@ -309,10 +309,10 @@ fn only_what_would_have_to_run_elsewhere_is_movable_and_must_have_a_controller()
 }
 
 #[test]
-fn a_pod_of_which_the_kubelet_said_nothing_yet_starts_from_when_it_got_its_node() {
+fn pod_without_ready_condition_uses_scheduling_time() {
     let since = |conditions: Value| {
         let raw = json!({"metadata": {"namespace": "shop", "name": "web-1"}, "status": {"conditions": conditions}});
-        pod(&serde_json::from_value(raw).unwrap(), &LeftOut::default(), now()).pod.readiness
+        pod(&serde_json::from_value(raw).unwrap(), &CostExclusions::default(), now()).pod.readiness
     };
     let of = |kind: &str, status: &str, hour: u32| json!({"type": kind, "status": status, "lastTransitionTime": format!("2026-11-30T{hour:02}:00:00Z")});
     let at_nine = Readiness::NotReady(Some(at("2026-11-30T09:00:00Z")));

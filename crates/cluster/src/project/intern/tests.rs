@@ -3,23 +3,23 @@ use serde_json::json;
 use super::*;
 use crate::clock::Clock;
 use crate::project;
-use crate::project::cost::LeftOut;
+use crate::project::cost::CostExclusions;
 use crate::watch::subset::PodSubset;
 
 #[test]
-fn alike_values_are_one_and_those_that_nobody_has_go() {
+fn equal_values_are_shared_and_unused_values_are_purged() {
     let pool = InternSet::default();
-    let one = pool.share(&Arc::new(1));
-    assert!(Arc::ptr_eq(&one, &pool.share(&Arc::new(1))));
-    for other in 2..=3 * FEW {
-        pool.share(&Arc::new(other));
+    let one = pool.intern(&Arc::new(1));
+    assert!(Arc::ptr_eq(&one, &pool.intern(&Arc::new(1))));
+    for other in 2..=3 * MIN_PURGE_SIZE {
+        pool.intern(&Arc::new(other));
     }
-    assert!(pool.0.lock().all.len() <= FEW);
-    assert!(Arc::ptr_eq(&one, &pool.share(&Arc::new(1))));
+    assert!(pool.0.lock().all.len() <= MIN_PURGE_SIZE);
+    assert!(Arc::ptr_eq(&one, &pool.intern(&Arc::new(1))));
 }
 
 #[test]
-fn two_pods_and_both_caches_have_their_texts_in_common() {
+fn strings_are_shared_across_pods_and_caches() {
     let interner = Interner::default();
     let see = |name: &str| {
         let pod: PodSubset = serde_json::from_value(json!({
@@ -30,7 +30,7 @@ fn two_pods_and_both_caches_have_their_texts_in_common() {
         }))
         .unwrap();
         let mut view = project::pod(&pod, true);
-        let mut known = project::cost::pod(&pod, &LeftOut::default(), Clock::wall());
+        let mut known = project::cost::pod(&pod, &CostExclusions::default(), Clock::wall());
         let before = (view.clone(), known.clone());
         interner.pod(Some(&mut view), Some(&mut known));
         assert_eq!((&view, &known), (&before.0, &before.1), "interning changes no value");
@@ -66,7 +66,7 @@ fn two_pods_and_both_caches_have_their_texts_in_common() {
 }
 
 #[test]
-fn the_labels_of_nodes_stay_as_they_are_and_are_kept_once() {
+fn node_labels_are_unchanged_and_shared() {
     let interner = Interner::default();
     let [one, other] = ["n1", "n2"].map(|name| {
         let node = serde_json::from_value(json!({"metadata": {"name": name, "labels": {"zone": "a"}}})).unwrap();

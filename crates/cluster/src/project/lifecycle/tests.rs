@@ -8,7 +8,7 @@ fn project(object: &Value) -> EvictionView {
 }
 
 /// Returns a complete Eviction, as the API server stores it.
-fn whole() -> Value {
+fn full_eviction() -> Value {
     json!({
         "apiVersion": "lifecycle.k8s.io/v1alpha1", "kind": "Eviction",
         "metadata": {"namespace": "shop", "name": "e", "uid": "u", "resourceVersion": "7"},
@@ -32,7 +32,7 @@ fn whole() -> Value {
 }
 
 #[test]
-fn an_eviction_is_read_as_it_concerns_its_responder() {
+fn eviction_is_projected_for_belays_responder() {
     let at = |text: &str| Some(text.parse().expect("a time"));
     let expected = EvictionView {
         object: ObjectRef { namespace: "shop".into(), name: "e".into(), uid: "u".into(), resource_version: "7".into() },
@@ -40,7 +40,7 @@ fn an_eviction_is_read_as_it_concerns_its_responder() {
         pod_uid: "p".into(),
         requesters: "a.io/x,b.io/x".into(),
         state: Some(State::Active),
-        reported: Reported {
+        reported: ResponderStatus {
             started: at("2026-11-30T14:00:00Z"),
             heartbeat: at("2026-11-30T14:00:20Z"),
             expected: at("2026-11-30T14:10:00Z"),
@@ -50,13 +50,13 @@ fn an_eviction_is_read_as_it_concerns_its_responder() {
         failed: false,
         evicted: true,
     };
-    assert_eq!(project(&whole()), expected);
+    assert_eq!(project(&full_eviction()), expected);
 }
 
 #[test]
-fn what_cannot_be_read_is_none_of_ours() {
+fn unparsable_fields_fall_back_to_defaults() {
     let without = |pointer: &str, value: Value| {
-        let mut object = whole();
+        let mut object = full_eviction();
         *object.pointer_mut(pointer).expect("it is there") = value;
         project(&object)
     };
@@ -64,6 +64,6 @@ fn what_cannot_be_read_is_none_of_ours() {
     assert_eq!(without("/status/targetResponders", json!("x")).state, None);
     assert_eq!(without("/status/targetResponders", json!([])).state, None);
     assert_eq!(without("/spec/target", json!({})).pod, "");
-    assert_eq!(without("/status/responders", json!([])).reported, Reported::default());
+    assert_eq!(without("/status/responders", json!([])).reported, ResponderStatus::default());
     assert_eq!(without("/status/targetResponders/1/state", json!("Paused")).state, Some(State::Inactive));
 }

@@ -2,7 +2,7 @@ use super::*;
 use crate::testing::{ApiServer, Reply};
 
 #[tokio::test]
-async fn a_kind_is_found_where_it_is_served_and_missed_without_an_error_where_it_is_not() {
+async fn lookup_finds_served_kind_and_returns_none_otherwise() {
     let api = ApiServer::start(|_| Reply::Status(404, "the server could not find the requested resource")).await;
     let table = [
         ("in its group's preferred version", "ci.example", "Runner", Some(("ci.example/v2", "runners", true))),
@@ -31,7 +31,7 @@ async fn watches() -> (ApiServer, Watches) {
 }
 
 #[tokio::test]
-async fn a_kind_of_one_version_is_not_served_in_others() {
+async fn pinned_lookup_finds_only_that_version() {
     let (api, _watches) = watches().await;
     let kind = GroupKind::new("ci.example", "Runner");
     for (version, expected) in [("v1", Some("ci.example/v1")), ("v2", Some("ci.example/v2")), ("v3", None)] {
@@ -41,20 +41,20 @@ async fn a_kind_of_one_version_is_not_served_in_others() {
 }
 
 #[tokio::test]
-async fn it_is_kept_known_what_is_served_without_a_look_at_objects() {
+async fn track_served_uses_only_discovery() {
     let (api, watches) = watches().await;
     let resources = Resources::default();
     let known = |kind: &str, version: &'static str| {
         let kind = GroupKind::new("ci.example", kind);
-        let health = track_served(&watches, resources.clone(), Followed::only_in(kind.clone(), version));
+        let health = track_served(&watches, resources.clone(), WatchedKind::only_in(kind.clone(), version));
         (kind, health)
     };
     for (kind, version, expected) in [("Runner", "v1", true), ("Pool", "v1", true), ("Pool", "v2", false)] {
         let (kind, health) = known(kind, version);
         assert!(watch::settled([&health].into_iter(), &watches.stop).await);
         assert!(health.is_synced(), "{version}: synced whether or not the kind is served");
-        assert_eq!(resources.of(&kind).is_some(), expected, "{kind} in {version}");
+        assert_eq!(resources.get(&kind).is_some(), expected, "{kind} in {version}");
     }
-    assert_eq!(api.asked(), [], "nothing but discovery");
+    assert_eq!(api.take_requests(), [], "nothing but discovery");
     watches.stop.cancel();
 }

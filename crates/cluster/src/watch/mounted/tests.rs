@@ -35,24 +35,24 @@ fn pair(version: &str) -> [(&str, &str); 2] {
 }
 
 #[test]
-fn files_of_one_version_are_read_with_and_without_an_authority() {
+fn files_are_read_with_and_without_ca() {
     let volume = Volume::new("versions");
     volume.swap("1", &pair("one"));
-    let read = files(&volume.0).unwrap();
-    assert_eq!(read, Files { certificate: b"one".to_vec(), key: b"one".to_vec(), authorities: Vec::new() });
-    let error = authorities(&volume.0).unwrap_err().to_string();
+    let read = read_files(&volume.0).unwrap();
+    assert_eq!(read, TlsFiles { certificate: b"one".to_vec(), key: b"one".to_vec(), authorities: Vec::new() });
+    let error = read_ca_bundle(&volume.0).unwrap_err().to_string();
     assert!(error.contains("ca.crt"), "{error}");
     volume.swap("2", &[&pair("two")[..], &[("ca.crt", "trust")]].concat());
-    assert_eq!(files(&volume.0).unwrap().authorities, b"trust");
-    assert_eq!(authorities(&volume.0).unwrap(), b"trust");
+    assert_eq!(read_files(&volume.0).unwrap().authorities, b"trust");
+    assert_eq!(read_ca_bundle(&volume.0).unwrap(), b"trust");
 }
 
 #[test]
-fn a_swap_between_two_files_is_read_again_and_an_endless_one_given_up() {
+fn swap_during_read_is_retried_and_endless_swaps_fail() {
     let volume = Volume::new("swap");
     volume.swap("1", &pair("one"));
     let mut swapped = false;
-    let read = agreed(&volume.0, || {
+    let read = read_until_stable(&volume.0, || {
         let certificate = read(&volume.0, "tls.crt")?;
         if !std::mem::replace(&mut swapped, true) {
             volume.swap("2", &pair("two"));
@@ -62,7 +62,7 @@ fn a_swap_between_two_files_is_read_again_and_an_endless_one_given_up() {
     assert_eq!(read.unwrap(), (b"two".to_vec(), b"two".to_vec()));
 
     let mut count = 0;
-    let endless = agreed(&volume.0, || {
+    let endless = read_until_stable(&volume.0, || {
         count += 1;
         Ok(count)
     });
@@ -70,9 +70,9 @@ fn a_swap_between_two_files_is_read_again_and_an_endless_one_given_up() {
 }
 
 #[test]
-fn a_missing_file_is_told_by_its_path() {
+fn missing_file_error_includes_path() {
     let volume = Volume::new("missing");
     volume.swap("1", &[("tls.crt", "one")]);
-    let error = files(&volume.0).unwrap_err().to_string();
+    let error = read_files(&volume.0).unwrap_err().to_string();
     assert!(error.contains("tls.key") && error.contains("mount the Secret"), "{error}");
 }

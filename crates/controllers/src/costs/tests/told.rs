@@ -11,139 +11,146 @@ fn completed() -> (String, String) {
 }
 
 #[tokio::test]
-async fn an_order_is_told_when_it_changed_and_at_most_once_a_minute() {
-    let stage = stage().await;
+async fn changed_order_is_reported_at_most_once_a_minute() {
+    let stage = fixture().await;
     let began = Clock::wall();
     let after = |seconds| began + SignedDuration::from_secs(seconds);
-    stage.work.rank(began);
-    let told = stage.told().await;
+    stage.controller.rank(began);
+    let told = stage.take_events().await;
     assert_eq!(told.len(), 1);
     let event = &told[0];
     assert_eq!((event["type"].as_str(), event["reason"].as_str()), (Some("Normal"), Some("RankingCompleted")));
-    assert_eq!((about(event), &event["regarding"]["uid"]), (own(), &json!("own")));
-    assert_eq!(event["note"], "Ranked 3 node(s) (3 normal); scale-downs delete pods from these nodes first: n1, n2, n3");
+    assert_eq!((event_object(event), &event["regarding"]["uid"]), (own(), &json!("own")));
+    assert_eq!(
+        event["note"],
+        "Ranked 3 node(s) (3 normal); scale-downs delete pods from these nodes first: n1, n2, n3"
+    );
     // The order changes within a minute of the last Event.
-    stage.see_node("n3", &json!({"spec": {"unschedulable": true}}));
+    stage.sync_node("n3", &json!({"spec": {"unschedulable": true}}));
     for seconds in [1, 30, 59] {
-        stage.work.rank(after(seconds));
+        stage.controller.rank(after(seconds));
         assert_eq!(stage.events().await, [], "{seconds} s later");
     }
-    stage.work.rank(after(60));
-    let told = stage.told().await;
+    stage.controller.rank(after(60));
+    let told = stage.take_events().await;
     assert_eq!(told.len(), 1, "reported after a minute without a further change");
     let note = "Ranked 3 node(s) (1 draining, 2 normal); scale-downs delete pods from these nodes first: n3, n1, n2";
     assert_eq!((&told[0]["note"], &told[0]["series"]), (&json!(note), &Value::Null), "a new Event, not a series");
     // A new pod does not change the order, but a different set of ranked nodes does.
     stage.stored.lock().pods.insert("web-6".into(), pod("web", "web-6", "n3"));
-    stage.see("web-6");
-    stage.work.rank(after(200));
+    stage.sync_pod("web-6");
+    stage.controller.rank(after(200));
     assert_eq!(stage.events().await, []);
-    stage.see_node("n1", &json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}));
-    stage.work.rank(after(300));
+    stage.sync_node("n1", &json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}));
+    stage.controller.rank(after(300));
     assert_eq!(stage.events().await, [completed()]);
     // A new leader reports the next change, not the existing order.
-    stage.work.observe(false);
-    stage.work.rank(after(301));
-    stage.work.observe(true);
-    stage.work.rank(after(302));
+    stage.controller.observe(false);
+    stage.controller.rank(after(301));
+    stage.controller.observe(true);
+    stage.controller.rank(after(302));
     assert_eq!(stage.events().await, []);
-    stage.see_node("n1", &json!({}));
-    stage.work.rank(after(303));
+    stage.sync_node("n1", &json!({}));
+    stage.controller.rank(after(303));
     assert_eq!(stage.events().await, [completed()]);
 }
 
 #[tokio::test]
-async fn a_new_leader_counts_the_nodes_whose_pods_do_not_say_yet_what_it_ranked_before() {
-    let stage = stage().await;
+async fn new_leader_counts_nodes_with_outdated_pod_costs() {
+    let stage = fixture().await;
     let changed = || stage.metric("changed_nodes_total");
-    stage.work.observe(false);
-    stage.work.rank_if_synced();
+    stage.controller.observe(false);
+    stage.controller.rank_if_synced();
     assert_eq!(changed().as_deref(), Some("0"), "a follower counts no changes");
     for written in [false, true] {
-        stage.work.observe(true);
-        stage.work.enqueue_all();
-        assert_eq!(stage.work_off().await.is_empty(), written);
+        stage.controller.observe(true);
+        stage.controller.enqueue_all();
+        assert_eq!(stage.rank_and_reconcile().await.is_empty(), written);
         assert_eq!(changed().as_deref(), Some("3"), "{written}");
-        stage.work.observe(false);
+        stage.controller.observe(false);
     }
 }
 
 #[tokio::test]
-async fn an_order_is_described_by_its_groups_and_its_first_nodes() {
-    let stage = stage().await;
+async fn order_summary_lists_groups_and_first_nodes() {
+    let stage = fixture().await;
     for at in 4..=6 {
-        stage.see_node(&format!("n{at}"), &json!({"spec": {"unschedulable": at == 4}}));
+        stage.sync_node(&format!("n{at}"), &json!({"spec": {"unschedulable": at == 4}}));
     }
-    stage.work.rank_if_synced();
-    let described = || stage.work.costs.read(events::describe);
+    stage.controller.rank_if_synced();
+    let described = || stage.controller.costs.read(events::describe_order);
     assert_eq!(
         described(),
         "Ranked 6 node(s) (1 draining, 5 normal); scale-downs delete pods from these nodes first: n4, n5, n6, n1, n2, …"
     );
     for at in 1..=6 {
         let still = json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}});
-        stage.see_node(&format!("n{at}"), &still);
+        stage.sync_node(&format!("n{at}"), &still);
     }
-    stage.work.rank_if_synced();
+    stage.controller.rank_if_synced();
     assert_eq!(described(), "No nodes ranked for scale-down: no node is currently eligible");
 }
 
 #[tokio::test]
-async fn that_something_cannot_be_watched_is_told_by_the_leader_once_each_time_it_begins() {
+async fn leader_reports_each_watch_failure_once() {
     let health = Health::new("poddisruptionbudgets", Gauge::default());
-    let stage = stage_with(vec![health.clone()], 1000).await;
+    let stage = fixture_with(vec![health.clone()], 1000).await;
     stage.leadership.lose();
-    health.note("missing permission: poddisruptionbudgets is forbidden", true);
-    stage.work.observe(false);
+    health.report_error("missing permission: poddisruptionbudgets is forbidden", true);
+    stage.controller.observe(false);
     for _ in 0..3 {
-        assert_eq!(stage.work.rank_if_synced(), keys(&[]));
+        assert_eq!(stage.controller.rank_if_synced(), keys(&[]));
     }
     assert_eq!(stage.events().await, [], "a follower publishes no Events");
     stage.leadership.win();
-    stage.work.observe(true);
+    stage.controller.observe(true);
     for _ in 0..3 {
-        assert_eq!(stage.work.rank_if_synced(), keys(&[]));
+        assert_eq!(stage.controller.rank_if_synced(), keys(&[]));
     }
-    let told = stage.told().await;
+    let told = stage.take_events().await;
     assert_eq!(told.len(), 1, "{told:?}");
     let event = &told[0];
     assert_eq!((event["type"].as_str(), event["reason"].as_str()), (Some("Warning"), Some("RankingFailed")));
-    assert_eq!(about(event), own());
+    assert_eq!(event_object(event), own());
     let note = text(&event["note"]);
     assert!(note.contains("Stopped ranking nodes and updating pod deletion costs"), "{note}");
     assert!(note.contains("cannot watch poddisruptionbudgets: missing permission"), "{note}");
-    health.note("missing permission: poddisruptionbudgets is still forbidden", true);
-    stage.work.rank_if_synced();
-    let told = stage.told().await;
+    health.report_error("missing permission: poddisruptionbudgets is still forbidden", true);
+    stage.controller.rank_if_synced();
+    let told = stage.take_events().await;
     let notes: Vec<_> = told.iter().map(|event| text(&event["note"])).collect();
     assert!(notes.len() == 1 && notes[0].contains("is still forbidden"), "{notes:?}");
-    health.absent();
-    stage.work.rank_if_synced();
+    health.mark_absent();
+    stage.controller.rank_if_synced();
     assert_eq!(stage.events().await, [completed()]);
 }
 
 #[tokio::test]
-async fn a_value_that_somebody_changed_is_theirs_and_told_on_the_pod_and_counted() {
-    let stage = stage().await;
-    stage.work_off().await;
+async fn changed_cost_is_yielded_reported_and_counted() {
+    let stage = fixture().await;
+    stage.rank_and_reconcile().await;
     stage.events().await;
     stage.patches();
-    stage.meddle("web-1", &json!({COST: "5"}));
-    assert_eq!(stage.work_off().await, keys(&["web-1"]));
-    assert_eq!(stage.patches()[0].body["metadata"]["annotations"], json!({MANAGED: null}), "only the record is removed");
+    stage.annotate("web-1", &json!({COST: "5"}));
+    assert_eq!(stage.rank_and_reconcile().await, keys(&["web-1"]));
+    assert_eq!(
+        stage.patches()[0].body["metadata"]["annotations"],
+        json!({MANAGED: null}),
+        "only the record is removed"
+    );
     assert_eq!(stage.annotations("web-1"), json!({COST: "5"}));
-    let told = stage.told().await;
+    let told = stage.take_events().await;
     assert_eq!(told.len(), 1, "{told:?}");
     let event = &told[0];
     assert_eq!((event["type"].as_str(), event["reason"].as_str()), (Some("Warning"), Some("DeletionCostConflict")));
-    assert_eq!((about(event), &event["regarding"]["uid"]), ("Pod shop/web-1".to_owned(), &json!("web-1-uid")));
+    assert_eq!((event_object(event), &event["regarding"]["uid"]), ("Pod shop/web-1".to_owned(), &json!("web-1-uid")));
     let note = text(&event["note"]);
     assert!(note.contains("set \"5\" in controller.kubernetes.io/pod-deletion-cost"), "{note}");
     assert_eq!(stage.metric("conflicts_total").as_deref(), Some("1"));
     for value in ["6", "7"] {
-        stage.meddle("web-1", &json!({COST: value}));
-        stage.see_node("n1", &json!({"spec": {"unschedulable": value == "6"}}));
-        assert!(!stage.work_off().await.contains(&key("web-1")));
+        stage.annotate("web-1", &json!({COST: value}));
+        stage.sync_node("n1", &json!({"spec": {"unschedulable": value == "6"}}));
+        assert!(!stage.rank_and_reconcile().await.contains(&key("web-1")));
     }
     assert_eq!(
         (stage.annotations("web-1"), stage.metric("conflicts_total").as_deref()),
@@ -152,20 +159,20 @@ async fn a_value_that_somebody_changed_is_theirs_and_told_on_the_pod_and_counted
 }
 
 #[tokio::test]
-async fn another_controller_of_a_replica_set_is_yielded_to_and_told_there() {
-    let stage = stage().await;
+async fn competing_controller_pauses_replica_set_with_event() {
+    let stage = fixture().await;
     let began = Clock::wall();
-    let taken = stage.work.rank(began);
-    stage.look_at_all(&taken).await;
+    let taken = stage.controller.rank(began);
+    stage.reconcile_all(&taken).await;
     stage.events().await;
     for (name, seconds) in [("web-1", 0), ("web-2", 0), ("web-4", 60)] {
-        stage.meddle_at(name, &json!({COST: "100"}), began + SignedDuration::from_secs(seconds));
+        stage.annotate_at(name, &json!({COST: "100"}), began + SignedDuration::from_secs(seconds));
     }
-    let taken = stage.work.rank(began + SignedDuration::from_secs(61));
-    stage.look_at_all(&taken).await;
-    let told = stage.told().await;
+    let taken = stage.controller.rank(began + SignedDuration::from_secs(61));
+    stage.reconcile_all(&taken).await;
+    let told = stage.take_events().await;
     let stood_down: Vec<_> = told.iter().filter(|event| event["reason"] == "DeletionCostStoodDown").collect();
-    assert_eq!(stood_down.iter().map(|event| about(event)).collect::<Vec<_>>(), ["ReplicaSet shop/web"]);
+    assert_eq!(stood_down.iter().map(|event| event_object(event)).collect::<Vec<_>>(), ["ReplicaSet shop/web"]);
     assert_eq!((&stood_down[0]["type"], &stood_down[0]["regarding"]["uid"]), (&json!("Warning"), &json!("web")));
     let until = began + SignedDuration::from_mins(11);
     let note = text(&stood_down[0]["note"]);
@@ -178,30 +185,30 @@ async fn another_controller_of_a_replica_set_is_yielded_to_and_told_there() {
     for name in ["web-3", "web-5"] {
         assert_eq!(stage.annotations(name), json!({}), "{name}: Belay's other costs in the ReplicaSet are removed");
     }
-    assert_eq!(stage.annotations("api-1"), ours(stage.rank("n1")), "other ReplicaSets keep their costs");
+    assert_eq!(stage.annotations("api-1"), managed_cost(stage.rank("n1")), "other ReplicaSets keep their costs");
 
-    let taken = stage.work.rank(began + SignedDuration::from_mins(12));
+    let taken = stage.controller.rank(began + SignedDuration::from_mins(12));
     assert_eq!(taken, keys(&["web-3", "web-5"]), "the other controller's costs are not overwritten");
-    let told = stage.told().await;
+    let told = stage.take_events().await;
     let resumed: Vec<_> = told.iter().filter(|event| event["reason"] == "DeletionCostResumed").collect();
-    assert_eq!(resumed.iter().map(|event| about(event)).collect::<Vec<_>>(), ["ReplicaSet shop/web"]);
+    assert_eq!(resumed.iter().map(|event| event_object(event)).collect::<Vec<_>>(), ["ReplicaSet shop/web"]);
     assert_eq!(resumed[0]["type"], "Normal");
     assert_eq!(stage.metric("stood_down{kind=\"ReplicaSet\"}").as_deref(), Some("0"));
 }
 
 #[tokio::test]
-async fn another_controller_of_a_node_is_yielded_to_and_told_there() {
-    let stage = stage().await;
-    stage.work_off().await;
+async fn competing_controller_pauses_node_with_event() {
+    let stage = fixture().await;
+    stage.rank_and_reconcile().await;
     stage.events().await;
     let began = Clock::wall();
     for (name, seconds) in [("web-2", 0), ("web-3", 0), ("api-2", 60)] {
-        stage.meddle_at(name, &json!({COST: null}), began + SignedDuration::from_secs(seconds));
+        stage.annotate_at(name, &json!({COST: null}), began + SignedDuration::from_secs(seconds));
     }
-    stage.work_off().await;
-    let told = stage.told().await;
+    stage.rank_and_reconcile().await;
+    let told = stage.take_events().await;
     let stood_down: Vec<_> = told.iter().filter(|event| event["reason"] == "DeletionCostStoodDown").collect();
-    assert_eq!(stood_down.iter().map(|event| about(event)).collect::<Vec<_>>(), ["Node default/n2"]);
+    assert_eq!(stood_down.iter().map(|event| event_object(event)).collect::<Vec<_>>(), ["Node default/n2"]);
     assert_eq!(stood_down[0]["regarding"]["uid"], "n2", "the UID is the node name, as in kubelet Events");
     assert_eq!(stage.metric("stood_down{kind=\"Node\"}").as_deref(), Some("1"));
     assert_eq!(stage.metric("nodes{group=\"Protected\"}").as_deref(), Some("1"));
@@ -211,11 +218,11 @@ async fn another_controller_of_a_node_is_yielded_to_and_told_there() {
 }
 
 #[tokio::test]
-async fn nodes_are_counted_by_group_as_long_as_this_replica_leads() {
-    let stage = stage().await;
-    stage.see_node("n2", &json!({"spec": {"unschedulable": true}}));
-    stage.see_node("n4", &json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}));
-    stage.work.rank_if_synced();
+async fn only_leader_exports_node_counts_by_group() {
+    let stage = fixture().await;
+    stage.sync_node("n2", &json!({"spec": {"unschedulable": true}}));
+    stage.sync_node("n4", &json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}));
+    stage.controller.rank_if_synced();
     let counts = || {
         let groups = ["Draining", "Drifted", "Normal", "Waiting", "Protected"];
         groups.map(|group| stage.metric(&format!("nodes{{group=\"{group}\"}}")))
@@ -224,14 +231,14 @@ async fn nodes_are_counted_by_group_as_long_as_this_replica_leads() {
     assert_eq!(counts(), expected);
     let passes = |result: &str| stage.metric(&format!("passes_total{{result=\"{result}\"}}"));
     assert_eq!((passes("Ranked").as_deref(), passes("Unchanged")), (Some("1"), None));
-    stage.work.rank_if_synced();
+    stage.controller.rank_if_synced();
     assert_eq!((passes("Ranked").as_deref(), passes("Unchanged").as_deref()), (Some("1"), Some("1")));
-    stage.work.observe(false);
+    stage.controller.observe(false);
     assert_eq!(counts(), [const { None }; 5]);
-    stage.work.rank_if_synced();
+    stage.controller.rank_if_synced();
     assert_eq!(counts(), [const { None }; 5]);
-    stage.work.observe(true);
-    stage.work.enqueue_all();
-    stage.work.rank_if_synced();
+    stage.controller.observe(true);
+    stage.controller.enqueue_all();
+    stage.controller.rank_if_synced();
     assert_eq!(counts(), expected, "though nothing has changed");
 }

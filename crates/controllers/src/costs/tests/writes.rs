@@ -3,10 +3,10 @@
 use super::*;
 
 #[tokio::test]
-async fn each_pod_whose_value_differs_gets_it_in_one_patch_and_then_nothing_is_written() {
-    let stage = stage().await;
-    stage.meddle("web-2", &json!({COST: "77"}));
-    let taken = stage.work.rank_if_synced();
+async fn each_outdated_pod_is_patched_once() {
+    let stage = fixture().await;
+    stage.annotate("web-2", &json!({COST: "77"}));
+    let taken = stage.controller.rank_if_synced();
     assert_eq!(
         taken,
         keys(&["api-1", "api-2", "api-3", "web-1", "web-3", "web-4", "web-5"]),
@@ -14,92 +14,92 @@ async fn each_pod_whose_value_differs_gets_it_in_one_patch_and_then_nothing_is_w
     );
     assert!(stage.rank("n1") < stage.rank("n2") && stage.rank("n2") < stage.rank("n3"), "by the number of pods");
     assert_eq!(stage.reconcile("api-2").await, (1, None));
-    let expected = Asked {
-        what: format!("PATCH {PODS}api-2"),
+    let expected = RecordedRequest {
+        method_and_path: format!("PATCH {PODS}api-2"),
         query: BTreeMap::from([("fieldManager".to_owned(), "belay".to_owned())]),
         content_type: "application/merge-patch+json".to_owned(),
-        body: json!({"metadata": {"uid": "api-2-uid", "resourceVersion": "1", "annotations": ours(stage.rank("n2"))}}),
+        body: json!({"metadata": {"uid": "api-2-uid", "resourceVersion": "1", "annotations": managed_cost(stage.rank("n2"))}}),
     };
     assert_eq!(stage.patches(), [expected]);
-    stage.see("api-2");
-    stage.look_at_all(&taken).await;
+    stage.sync_pod("api-2");
+    stage.reconcile_all(&taken).await;
     assert_eq!(stage.patches().len(), taken.len() - 1, "one each");
     for (name, node) in [("web-1", "n1"), ("web-3", "n2"), ("web-4", "n3"), ("api-3", "n3")] {
-        assert_eq!(stage.annotations(name), ours(stage.rank(node)), "{name}");
+        assert_eq!(stage.annotations(name), managed_cost(stage.rank(node)), "{name}");
     }
     assert_eq!(stage.annotations("web-2"), json!({COST: "77"}));
     assert_eq!(stage.annotations("single-1"), Value::Null, "a set of one pod has nothing to choose");
     assert_eq!(stage.metric("writes_total{result=\"Ok\"}").as_deref(), Some("7"));
 
-    assert_eq!(stage.work_off().await, keys(&[]));
-    stage.work.enqueue_all();
-    assert_eq!(stage.work_off().await, keys(&[]), "a full resync writes nothing");
+    assert_eq!(stage.rank_and_reconcile().await, keys(&[]));
+    stage.controller.enqueue_all();
+    assert_eq!(stage.rank_and_reconcile().await, keys(&[]), "a full resync writes nothing");
     assert_eq!(stage.reconcile("api-2").await, (0, None));
 }
 
 #[tokio::test]
-async fn one_nodes_change_is_written_to_that_nodes_pods_alone() {
-    let stage = stage().await;
-    assert_eq!(stage.work_off().await, keys(&RANKED));
+async fn node_change_patches_only_its_pods() {
+    let stage = fixture().await;
+    assert_eq!(stage.rank_and_reconcile().await, keys(&RANKED));
     let changed = stage.metric("changed_nodes_total").unwrap();
     stage.patches();
-    stage.see_node("n2", &json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}));
-    assert_eq!(stage.work_off().await, keys(&["api-2", "web-2", "web-3"]));
+    stage.sync_node("n2", &json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}));
+    assert_eq!(stage.rank_and_reconcile().await, keys(&["api-2", "web-2", "web-3"]));
     let nothing = json!({COST: null, MANAGED: null});
     assert!(stage.patches().iter().all(|patch| patch.body["metadata"]["annotations"] == nothing));
     assert_eq!(stage.annotations("web-2"), json!({}), "pods on a protected node have no cost");
     assert_eq!((changed.as_str(), stage.metric("changed_nodes_total").as_deref()), ("3", Some("4")));
-    stage.see_node("n2", &json!({}));
-    assert_eq!(stage.work_off().await, keys(&["api-2", "web-2", "web-3"]), "and back");
+    stage.sync_node("n2", &json!({}));
+    assert_eq!(stage.rank_and_reconcile().await, keys(&["api-2", "web-2", "web-3"]), "and back");
 }
 
 #[tokio::test]
-async fn a_pod_is_left_alone_until_our_own_write_is_seen() {
-    let stage = stage().await;
-    stage.work.rank_if_synced();
+async fn pod_is_skipped_until_cache_reflects_write() {
+    let stage = fixture().await;
+    stage.controller.rank_if_synced();
     assert_eq!(stage.reconcile("web-1").await, (1, None));
     for _ in 0..3 {
         assert_eq!(stage.reconcile("web-1").await, (0, Some(2)), "another patch would conflict");
     }
-    stage.see("web-1");
+    stage.sync_pod("web-1");
     assert_eq!(stage.reconcile("web-1").await, (0, None));
 }
 
 #[tokio::test]
-async fn who_wrote_in_between_is_met_by_a_new_decision() {
-    let stage = stage().await;
-    stage.work.rank_if_synced();
+async fn write_conflict_leads_to_new_decision() {
+    let stage = fixture().await;
+    stage.controller.rank_if_synced();
     for (name, theirs, decided) in [("web-1", json!({COST: "5"}), 0), ("web-2", json!({"note": "x"}), 1)] {
         stage.stored.lock().write(name, &json!({"metadata": {"annotations": theirs}}));
         assert_eq!(stage.reconcile(name).await, (1, Some(2)), "{name}: a conflict");
         assert_eq!(stage.annotations(name), theirs, "{name}: nothing was written");
-        stage.see(name);
+        stage.sync_pod(name);
         assert_eq!(stage.reconcile(name).await, (decided, None), "{name}");
     }
     assert_eq!(stage.annotations("web-1"), json!({COST: "5"}), "the user set it first, so it is not a conflict");
     assert_eq!(stage.annotations("web-2")[COST], stage.rank("n2").to_string());
     assert_eq!(stage.metric("writes_total{result=\"Conflict\"}").as_deref(), Some("2"));
     assert_eq!(stage.metric("conflicts_total").as_deref(), Some("0"));
-    stage.work.rank_if_synced();
+    stage.controller.rank_if_synced();
     assert_eq!(stage.events().await.iter().filter(|(reason, _)| reason == "DeletionCostConflict").count(), 0);
 }
 
 #[tokio::test]
-async fn another_pod_of_that_name_is_not_written() {
-    let stage = stage().await;
-    stage.work.rank_if_synced();
+async fn recreated_pod_is_not_patched_from_stale_cache() {
+    let stage = fixture().await;
+    stage.controller.rank_if_synced();
     stage.stored.lock().pods.get_mut("web-1").unwrap()["metadata"]["uid"] = json!("next");
     assert_eq!(stage.reconcile("web-1").await, (1, Some(2)));
     assert_eq!(stage.annotations("web-1"), Value::Null);
-    stage.see("web-1");
+    stage.sync_pod("web-1");
     assert_eq!(stage.reconcile("web-1").await, (0, None), "its cost is not computed yet");
-    assert!(stage.work.rank_if_synced().contains(&key("web-1")));
+    assert!(stage.controller.rank_if_synced().contains(&key("web-1")));
     assert_eq!(stage.reconcile("web-1").await, (1, None));
     assert_eq!(stage.patches()[1].body["metadata"]["uid"], "next");
 }
 
 #[tokio::test]
-async fn a_pod_whose_patch_fails_is_looked_at_again_as_soon_as_that_makes_sense() {
+async fn retry_delay_depends_on_patch_error() {
     let gone = "Pod \"web-1\" is invalid: metadata.uid: Invalid value";
     let table = [
         ("Gone", Reply::Status(404, "pods \"web-1\" not found"), 2),
@@ -109,46 +109,46 @@ async fn a_pod_whose_patch_fails_is_looked_at_again_as_soon_as_that_makes_sense(
         ("Refused", Reply::Status(422, "metadata.annotations: Too long"), 300),
     ];
     for (label, trouble, seconds) in table {
-        let stage = stage().await;
-        stage.work.rank_if_synced();
-        stage.stored.lock().trouble = Some(trouble);
+        let stage = fixture().await;
+        stage.controller.rank_if_synced();
+        stage.stored.lock().patch_error = Some(trouble);
         assert_eq!(stage.reconcile("web-1").await, (1, Some(seconds)), "{label}");
         assert_eq!(stage.metric(&format!("writes_total{{result=\"{label}\"}}")).as_deref(), Some("1"));
-        stage.stored.lock().trouble = None;
+        stage.stored.lock().patch_error = None;
         assert_eq!(stage.reconcile("web-1").await, (1, None), "{label}: a failed write is not pending");
     }
 }
 
 #[tokio::test]
-async fn a_pod_whose_patch_fails_again_and_again_waits_longer_each_time() {
+async fn repeated_patch_failures_back_off_per_pod() {
     let table: [(Reply, &[i64]); 2] = [
         (Reply::Status(500, "etcdserver: request timed out"), &[2, 4, 8, 16, 30, 30]),
         (Reply::Status(403, "admission webhook \"w\" denied the request"), &[15, 30, 60, 120, 240, 300, 300]),
     ];
-    let stage = stage().await;
-    stage.work.rank_if_synced();
+    let stage = fixture().await;
+    stage.controller.rank_if_synced();
     for (trouble, pauses) in table {
-        stage.stored.lock().trouble = Some(trouble.clone());
+        stage.stored.lock().patch_error = Some(trouble.clone());
         for pause in pauses {
             assert_eq!(stage.reconcile("web-1").await, (1, Some(*pause)), "{trouble:?}");
         }
         assert_eq!(stage.reconcile("web-2").await, (1, Some(pauses[0])), "the backoff is per pod");
-        stage.stored.lock().trouble = None;
+        stage.stored.lock().patch_error = None;
         for name in ["web-1", "web-2"] {
             assert_eq!(stage.reconcile(name).await, (1, None), "{trouble:?}");
-            stage.meddle(name, &json!({COST: null}));
+            stage.annotate(name, &json!({COST: null}));
         }
-        stage.work.rank_if_synced();
+        stage.controller.rank_if_synced();
     }
 }
 
 #[tokio::test]
-async fn without_the_right_to_write_one_pod_is_tried_now_and_then_and_it_is_told_once() {
-    let stage = stage().await;
+async fn missing_permission_backs_off_all_pods_with_one_event() {
+    let stage = fixture().await;
     let missing = "pods \"web\" is forbidden: User \"belay\" cannot patch resource \"pods\" in API group \"\"";
-    let taken = stage.work.rank_if_synced();
+    let taken = stage.controller.rank_if_synced();
     stage.events().await;
-    stage.stored.lock().trouble = Some(Reply::Status(403, missing));
+    stage.stored.lock().patch_error = Some(Reply::Status(403, missing));
     for (seconds, next) in [(0, 5), (5, 10), (10, 20), (20, 40)] {
         tokio::time::pause();
         tokio::time::advance(Duration::from_secs(seconds)).await;
@@ -160,152 +160,156 @@ async fn without_the_right_to_write_one_pod_is_tried_now_and_then_and_it_is_told
             patches += count;
         }
         assert_eq!(patches, 1, "of {} pods, after {seconds} s", taken.len());
-        stage.work.rank_if_synced();
+        stage.controller.rank_if_synced();
     }
     assert_eq!(stage.metric("writes_total{result=\"Forbidden\"}").as_deref(), Some("4"));
-    let told = stage.told().await;
+    let told = stage.take_events().await;
     let notes: Vec<_> = told.iter().map(|event| (text(&event["reason"]), text(&event["note"]))).collect();
     let [(reason, note)] = notes.as_slice() else { panic!("{notes:?}") };
     assert_eq!(reason, "RankingFailed");
     assert!(note.contains("cannot patch resource \"pods\"") && note.contains("grant it"), "{note}");
     // The permission is granted.
-    stage.stored.lock().trouble = None;
+    stage.stored.lock().patch_error = None;
     tokio::time::pause();
     tokio::time::advance(Duration::from_secs(40)).await;
     tokio::time::resume();
-    assert_eq!(stage.look_at_all(&taken).await, taken);
+    assert_eq!(stage.reconcile_all(&taken).await, taken);
     assert_eq!(stage.events().await, []);
 }
 
 #[tokio::test(start_paused = true)]
-async fn nodes_are_looked_at_once_in_so_long_whatever_wakes_the_loop() {
-    let stage = stage().await;
+async fn ranking_is_debounced_for_every_wakeup() {
+    let stage = fixture().await;
     let passes = |result: &str| stage.metric(&format!("passes_total{{result=\"{result}\"}}"));
     let began = Instant::now();
-    stage.work.changed().await;
-    assert_eq!(began.elapsed(), GATHER, "changes are batched");
-    assert_eq!(stage.work.take(), keys(&RANKED));
+    stage.controller.changed().await;
+    assert_eq!(began.elapsed(), DEBOUNCE, "changes are batched");
+    assert_eq!(stage.controller.take(), keys(&RANKED));
     for _ in 0..50 {
-        assert_eq!(stage.work.take(), keys(&[]), "as after a write");
+        assert_eq!(stage.controller.take(), keys(&[]), "as after a write");
     }
     assert_eq!((passes("Ranked").as_deref(), passes("Unchanged")), (Some("1"), None));
     // Completed writes cancel `changed()`. That must neither lose nor delay the pending change.
-    tokio::time::advance(GATHER * 2).await;
-    assert_eq!(stage.work.take(), keys(&[]));
+    tokio::time::advance(DEBOUNCE * 2).await;
+    assert_eq!(stage.controller.take(), keys(&[]));
     assert_eq!(passes("Unchanged").as_deref(), Some("1"));
     let began = Instant::now();
-    stage.see_node("n2", &json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}));
+    stage.sync_node("n2", &json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}));
     for _ in 0..4 {
         tokio::select! {
-            () = stage.work.changed() => panic!("too soon, after {:?}", began.elapsed()),
-            () = tokio::time::sleep(GATHER / 5) => {}
+            () = stage.controller.changed() => panic!("too soon, after {:?}", began.elapsed()),
+            () = tokio::time::sleep(DEBOUNCE / 5) => {}
         }
-        assert_eq!(stage.work.take(), keys(&[]));
+        assert_eq!(stage.controller.take(), keys(&[]));
     }
-    stage.work.changed().await;
-    assert_eq!(began.elapsed(), GATHER);
+    stage.controller.changed().await;
+    assert_eq!(began.elapsed(), DEBOUNCE);
     assert_eq!(passes("Ranked").as_deref(), Some("1"));
-    stage.work.take();
+    stage.controller.take();
     assert_eq!(passes("Ranked").as_deref(), Some("2"));
-    stage.work.enqueue_all();
-    assert!(!stage.work.take().is_empty(), "a full resync is not debounced");
+    stage.controller.enqueue_all();
+    assert!(!stage.controller.take().is_empty(), "a full resync is not debounced");
 }
 
 #[tokio::test]
-async fn a_value_that_is_too_low_goes_before_one_that_is_too_high() {
-    let stage = stage().await;
-    let urgent = || RANKED.into_iter().filter(|name| stage.work.is_urgent(&key(name))).collect::<Vec<_>>();
-    let taken = stage.work.rank_if_synced();
+async fn raising_a_cost_has_priority_over_lowering() {
+    let stage = fixture().await;
+    let urgent = || RANKED.into_iter().filter(|name| stage.controller.is_urgent(&key(name))).collect::<Vec<_>>();
+    let taken = stage.controller.rank_if_synced();
     assert_eq!(urgent(), [""; 0], "an unset cost is treated as the highest");
-    stage.look_at_all(&taken).await;
-    stage.see_node("n1", &json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}));
-    let taken = stage.work.rank_if_synced();
+    stage.reconcile_all(&taken).await;
+    stage.sync_node("n1", &json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}));
+    let taken = stage.controller.rank_if_synced();
     assert_eq!(urgent(), ["api-1", "web-1"], "their node is now protected");
-    stage.look_at_all(&taken).await;
-    stage.see_node("n1", &json!({}));
-    assert!(stage.work.rank_if_synced().is_superset(&keys(&["api-1", "web-1"])));
+    stage.reconcile_all(&taken).await;
+    stage.sync_node("n1", &json!({}));
+    assert!(stage.controller.rank_if_synced().is_superset(&keys(&["api-1", "web-1"])));
     assert_eq!(urgent().iter().filter(|name| ["api-1", "web-1"].contains(name)).count(), 0, "it is ranked again");
 }
 
 #[tokio::test]
-async fn what_is_removed_is_put_back_twice_and_then_given_up() {
-    let stage = stage().await;
-    stage.work_off().await;
-    let value = ours(stage.rank("n1"));
+async fn removed_cost_is_restored_twice_then_yielded() {
+    let stage = fixture().await;
+    stage.rank_and_reconcile().await;
+    let value = managed_cost(stage.rank("n1"));
     for removal in 1..=2 {
-        stage.meddle("web-1", &json!({COST: null}));
-        assert_eq!(stage.work_off().await, keys(&["web-1"]), "removal {removal}");
+        stage.annotate("web-1", &json!({COST: null}));
+        assert_eq!(stage.rank_and_reconcile().await, keys(&["web-1"]), "removal {removal}");
         assert_eq!(stage.annotations("web-1"), value, "removal {removal}");
     }
     // Failed writes do not count the same removal again.
-    stage.stored.lock().trouble = Some(Reply::Status(500, "etcdserver: leader changed"));
-    stage.meddle("web-1", &json!({COST: null}));
-    stage.work.rank_if_synced();
+    stage.stored.lock().patch_error = Some(Reply::Status(500, "etcdserver: leader changed"));
+    stage.annotate("web-1", &json!({COST: null}));
+    stage.controller.rank_if_synced();
     for _ in 0..3 {
         stage.reconcile("web-1").await;
     }
     assert_eq!(stage.metric("conflicts_total").as_deref(), Some("0"), "it was not written");
-    stage.stored.lock().trouble = None;
+    stage.stored.lock().patch_error = None;
     assert_eq!(stage.reconcile("web-1").await, (1, None));
     assert_eq!(stage.annotations("web-1"), json!({MANAGED: json!({COST: null}).to_string()}));
     assert_eq!(stage.metric("conflicts_total").as_deref(), Some("1"));
-    let events = stage.told().await;
+    let events = stage.take_events().await;
     let conflict = events.iter().find(|event| event["reason"] == "DeletionCostConflict").expect("no conflict Event");
     assert!(text(&conflict["note"]).contains("keeps removing"), "{conflict}");
-    stage.see("web-1");
-    stage.see_node("n1", &json!({"spec": {"unschedulable": true}}));
-    assert!(!stage.work_off().await.contains(&key("web-1")), "not patched even if its node changes");
+    stage.sync_pod("web-1");
+    stage.sync_node("n1", &json!({"spec": {"unschedulable": true}}));
+    assert!(!stage.rank_and_reconcile().await.contains(&key("web-1")), "not patched even if its node changes");
 }
 
 #[tokio::test]
-async fn removals_are_a_pods_own_and_forgotten_with_it() {
-    let stage = stage().await;
-    stage.work_off().await;
+async fn removal_count_is_dropped_with_its_pod() {
+    let stage = fixture().await;
+    stage.rank_and_reconcile().await;
     for _ in 0..2 {
-        stage.meddle("web-1", &json!({COST: null}));
-        stage.work_off().await;
+        stage.annotate("web-1", &json!({COST: null}));
+        stage.rank_and_reconcile().await;
     }
-    assert_eq!(stage.work.remembered.removals.lock().len(), 1);
+    assert_eq!(stage.controller.state.removals.lock().len(), 1);
     // A new pod with the same name starts from zero.
     stage.stored.lock().pods.get_mut("web-1").unwrap()["metadata"]["uid"] = json!("next");
-    stage.meddle("web-1", &json!({COST: null}));
-    stage.work_off().await;
-    assert_eq!(stage.annotations("web-1"), ours(stage.rank("n1")));
+    stage.annotate("web-1", &json!({COST: null}));
+    stage.rank_and_reconcile().await;
+    assert_eq!(stage.annotations("web-1"), managed_cost(stage.rank("n1")));
     let pod = serde_json::from_value(stage.stored.lock().pods["web-1"].clone()).unwrap();
-    CostSink(Some(stage.work.costs.clone())).delete(project::cost::pod(&pod, &LeftOut::default(), Clock::wall()));
-    stage.work.rank_if_synced();
-    assert!(stage.work.remembered.removals.lock().is_empty());
+    CostSink(Some(stage.controller.costs.clone())).delete(project::cost::pod(
+        &pod,
+        &CostExclusions::default(),
+        Clock::wall(),
+    ));
+    stage.controller.rank_if_synced();
+    assert!(stage.controller.state.removals.lock().is_empty());
     assert_eq!(stage.reconcile("web-1").await, (0, None));
 }
 
 #[tokio::test]
-async fn nothing_is_written_while_something_cannot_be_watched_and_everything_is_looked_at_after() {
+async fn watch_failure_stops_writes_and_recovery_resyncs() {
     let health = Health::new("poddisruptionbudgets", Gauge::default());
-    let stage = stage_with(vec![health.clone()], 1000).await;
-    assert_eq!(stage.work.rank_if_synced(), keys(&RANKED), "enqueued before the watch failed");
-    health.note("poddisruptionbudgets is forbidden", true);
+    let stage = fixture_with(vec![health.clone()], 1000).await;
+    assert_eq!(stage.controller.rank_if_synced(), keys(&RANKED), "enqueued before the watch failed");
+    health.report_error("poddisruptionbudgets is forbidden", true);
     assert_eq!(stage.reconcile("web-1").await, (0, None));
-    assert_eq!(stage.work_off().await, keys(&[]));
-    health.absent();
-    assert_eq!(stage.work_off().await, keys(&RANKED), "though nothing has changed since");
+    assert_eq!(stage.rank_and_reconcile().await, keys(&[]));
+    health.mark_absent();
+    assert_eq!(stage.rank_and_reconcile().await, keys(&RANKED), "though nothing has changed since");
 }
 
 #[tokio::test]
-async fn who_does_not_lead_writes_nothing() {
-    let stage = stage().await;
-    let taken = stage.work.rank_if_synced();
+async fn follower_writes_nothing() {
+    let stage = fixture().await;
+    let taken = stage.controller.rank_if_synced();
     stage.leadership.lose();
     for key in &taken {
         assert_eq!(stage.reconcile(&key.name).await, (0, Some(2)), "{key}");
     }
     assert_eq!(stage.metric("writes_total{result=\"NotLeading\"}").as_deref(), Some("8"));
     stage.leadership.win();
-    assert_eq!(stage.look_at_all(&taken).await, keys(&RANKED));
+    assert_eq!(stage.reconcile_all(&taken).await, keys(&RANKED));
 }
 
 #[tokio::test]
-async fn a_new_leader_looks_at_everything_and_who_loses_the_lead_stops() {
-    let Stage { stored, leadership, work, _api } = stage().await;
+async fn new_leader_resyncs_and_former_leader_stops() {
+    let Fixture { stored, leadership, controller: work, _api } = fixture().await;
     leadership.lose();
     let (costs, metrics, stop) = (work.costs.clone(), Arc::clone(&work.shared.metrics), CancellationToken::new());
     let running = tokio::spawn(work.run(stop.clone()));
@@ -315,7 +319,7 @@ async fn a_new_leader_looks_at_everything_and_who_loses_the_lead_stops() {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, so).await.unwrap_or_else(|_| panic!("timed out waiting until {what}"));
+        tokio::time::timeout(TIMEOUT, so).await.unwrap_or_else(|_| panic!("timed out waiting until {what}"));
     };
     let sink = || CostSink(Some(costs.clone()));
     let see_node = |name: &str, more: &Value| {
@@ -335,13 +339,12 @@ async fn a_new_leader_looks_at_everything_and_who_loses_the_lead_stops() {
     leadership.win();
     until("all pods have their value", &|| stored.lock().patches.len() == 8).await;
     leadership.lose();
-    until("the node counts are cleared", &|| !metrics.encode().unwrap().contains("deletion_cost_nodes{"))
-        .await;
+    until("the node counts are cleared", &|| !metrics.encode().unwrap().contains("deletion_cost_nodes{")).await;
     // The cache has not seen the patches yet. Sync it so that later patches use the current pods.
     let pods: Vec<_> = stored.lock().pods.values().cloned().collect();
     for pod in pods {
         let pod = serde_json::from_value(pod).unwrap();
-        sink().apply(project::cost::pod(&pod, &LeftOut::default(), Clock::wall()));
+        sink().apply(project::cost::pod(&pod, &CostExclusions::default(), Clock::wall()));
     }
     see_node("n2", &json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}));
     until("n2 has no rank", &|| count() == 3).await;
@@ -350,29 +353,29 @@ async fn a_new_leader_looks_at_everything_and_who_loses_the_lead_stops() {
     until("its pods lose their values", &|| stored.lock().patches.len() == 11).await;
     until("the node counts are exported", &|| metrics.encode().unwrap().contains("deletion_cost_nodes{")).await;
     stop.cancel();
-    tokio::time::timeout(PATIENCE, running).await.expect("the controller did not stop").unwrap();
+    tokio::time::timeout(TIMEOUT, running).await.expect("the controller did not stop").unwrap();
     assert_eq!(stored.lock().patches.len(), 11);
     assert_eq!(stored.lock().events.len(), 0, "the order did not change during a leadership term");
 }
 
 #[tokio::test]
-async fn writes_keep_to_a_rate_of_their_own_and_what_has_to_wait_is_decided_only_then() {
+async fn writes_are_rate_limited_and_decided_after_waiting() {
     use futures::FutureExt as _;
 
-    let stage = stage_with(Vec::new(), 1).await;
-    stage.work.rank_if_synced();
+    let stage = fixture_with(Vec::new(), 1).await;
+    stage.controller.rank_if_synced();
     // The burst is twice the rate per second.
     for name in ["web-1", "web-2"] {
         assert_eq!(stage.reconcile(name).await, (1, None));
     }
-    stage.see("web-1");
+    stage.sync_pod("web-1");
     assert_eq!(
-        stage.work.reconcile(&key("web-1")).now_or_never(),
+        stage.controller.reconcile(&key("web-1")).now_or_never(),
         Some(None),
         "a pod that needs no patch does not wait"
     );
     let started = Instant::now();
-    let (looked, ()) = tokio::join!(stage.reconcile("web-3"), async { stage.meddle("web-3", &json!({COST: "5"})) });
+    let (looked, ()) = tokio::join!(stage.reconcile("web-3"), async { stage.annotate("web-3", &json!({COST: "5"})) });
     assert_eq!(looked, (0, None), "a user set the cost during the wait");
     assert_eq!(stage.reconcile("web-4").await, (1, None));
     assert!(started.elapsed() >= Duration::from_millis(1900), "{:?} for two", started.elapsed());

@@ -4,13 +4,13 @@ use serde_json::{Value, json};
 use super::*;
 
 #[test]
-fn a_pod_was_simulated_only_with_the_same_uid_and_the_same_annotation_on_one_of_the_nodes() {
+fn pod_matches_only_with_same_uid_annotation_and_node() {
     let question = ValidationRequest { nodes: vec!["n1".into()], node_pools: Vec::new(), launch: None, started: None };
     let meta = |uid: &str, annotations: Value| json!({"name": "db-0", "uid": uid, "annotations": annotations});
-    let mut basis = Basis::default();
+    let mut basis = ValidationInputs::default();
     for (uid, node) in [("old", "n1"), ("elsewhere", "n2")] {
         let pod = json!({"metadata": meta(uid, json!({})), "spec": {"nodeName": node}});
-        basis.note(&question, &serde_json::from_value::<Pod>(pod).unwrap().into());
+        basis.record(&question, &serde_json::from_value::<Pod>(pod).unwrap().into());
     }
     let table = [
         (meta("old", json!({"other": "1"})), true),
@@ -19,6 +19,6 @@ fn a_pod_was_simulated_only_with_the_same_uid_and_the_same_annotation_on_one_of_
         (meta("elsewhere", json!({})), false),
     ];
     for (live, expected) in table {
-        assert_eq!(basis.has(&serde_json::from_value(live.clone()).unwrap()), expected, "{live}");
+        assert_eq!(basis.matches_pod(&serde_json::from_value(live.clone()).unwrap()), expected, "{live}");
     }
 }

@@ -4,14 +4,15 @@ use super::*;
 use belay_cluster::project::object_ref;
 
 #[test]
-fn a_copy_that_is_taken_away_is_written_once_more_and_the_next_one_anew() {
-    let (copies, key) = (Copies::default(), WorkloadKey::new("shop", "web"));
+fn removed_copy_is_rewritten_once_per_record() {
+    let (copies, key) = (SurgeCopies::default(), WorkloadKey::new("shop", "web"));
     let is_written = |label| {
         let (kind, workload) = (WorkloadKind::Deployment, object_ref(&kube::api::ObjectMeta::default()));
-        let sequence = [Action::CopySurge { kind, workload, record: RaisedField::Minimum.read(Some(label), "", None) }];
-        let is_due = !copies.is_given_up(&key, &sequence);
+        let sequence =
+            [Action::CopySurge { kind, workload, record: RaisedField::Minimum.parse_label(Some(label), "", None) }];
+        let is_due = !copies.exceeds_write_limit(&key, &sequence);
         if is_due {
-            copies.succeeded(&key, &sequence);
+            copies.record_success(&key, &sequence);
         }
         is_due
     };

@@ -48,8 +48,8 @@ impl Stored {
         all.iter().filter(|(path, _)| path.starts_with(PODS)).map(|(_, pod)| pod.clone()).collect()
     }
 
-    fn answer(&self, asked: &Asked) -> Reply {
-        let (method, path) = asked.what.split_once(' ').unwrap();
+    fn answer(&self, asked: &RecordedRequest) -> Reply {
+        let (method, path) = asked.method_and_path.split_once(' ').unwrap();
         let path = path.strip_suffix("/status").unwrap_or(path);
         if (method, path) == ("GET", PODS) {
             return Reply::Json(json!({"kind": "PodList", "apiVersion": "v1", "metadata": {"resourceVersion": "9"},
@@ -70,7 +70,7 @@ impl Stored {
     }
 
     /// Delivers all stored objects to the cache.
-    fn see(&self, index: &Index) {
+    fn sync_cache(&self, index: &Index) {
         let mut sink = IndexSink(index.clone());
         let deployment: DeploymentSubset = serde_json::from_value(self.get(DEPLOYMENT)).unwrap();
         sink.apply(project::deployment(&deployment));
@@ -101,13 +101,13 @@ fn serving(name: &str, since: Timestamp) -> (String, Value) {
 }
 
 /// Returns a patch that sets the replica counts in the Deployment's status.
-fn counted(replicas: i32) -> Value {
+fn replica_status(replicas: i32) -> Value {
     json!({"status": {"observedGeneration": 1, "replicas": replicas, "updatedReplicas": replicas,
         "availableReplicas": replicas}})
 }
 
 /// Creates a Deployment with three replicas and a hold for `web-a`. `on_request` runs before each response is sent.
-async fn drained(bent: impl Fn(&Stored, &Index, &Asked) + Send + Sync + 'static) -> (Stage, Stored) {
+async fn drained(on_request: impl Fn(&Stored, &Index, &RecordedRequest) + Send + Sync + 'static) -> (Fixture, Stored) {
     let stored = Stored::default();
     stored.put(
         DEPLOYMENT,
@@ -118,7 +118,7 @@ async fn drained(bent: impl Fn(&Stored, &Index, &Asked) + Send + Sync + 'static)
             "spec": {"replicas": 3, "selector": {"matchLabels": {"app": "web"}}},
         }),
     );
-    stored.write(DEPLOYMENT, &counted(3));
+    stored.write(DEPLOYMENT, &replica_status(3));
     for name in ["a", "b", "c"] {
         let (path, pod) = serving(name, ago(60));
         stored.put(&path, pod);
@@ -135,10 +135,10 @@ async fn drained(bent: impl Fn(&Stored, &Index, &Asked) + Send + Sync + 'static)
     );
     let shared: Arc<std::sync::OnceLock<Index>> = Arc::default();
     let (answering, index) = (stored.clone(), Arc::clone(&shared));
-    let stage = super::stage(move |asked| {
+    let stage = super::fixture(move |asked| {
         let reply = answering.answer(asked);
         if let Some(index) = index.get() {
-            bent(&answering, index, asked);
+            on_request(&answering, index, asked);
         }
         reply
     })
@@ -147,25 +147,25 @@ async fn drained(bent: impl Fn(&Stored, &Index, &Asked) + Send + Sync + 'static)
         "annotations": {"deployment.kubernetes.io/revision": "1"}, "labels": {"pod-template-hash": "1"},
         "ownerReferences": [{"apiVersion": "apps/v1", "kind": "Deployment", "name": "web", "uid": "d",
             "controller": true}]}});
-    let seen = stage.work.shared.index.clone();
+    let seen = stage.controller.shared.index.clone();
     IndexSink(seen.clone()).apply(project::replica_set(&serde_json::from_value::<ReplicaSetSubset>(set).unwrap()));
     shared.set(seen).ok().expect("once");
     (stage, stored)
 }
 
 /// Returns the requests since the last call, except for Events, which are sent asynchronously.
-fn asked(stage: &Stage) -> Vec<String> {
-    let asked = stage.api.asked().into_iter().map(|asked| asked.what);
+fn take_requests(stage: &Fixture) -> Vec<String> {
+    let asked = stage.api.take_requests().into_iter().map(|asked| asked.method_and_path);
     asked.filter(|what| !what.contains("events.k8s.io")).collect()
 }
 
 /// Reconciles until nothing is written. Returns the requests in order.
-async fn settle(stage: &Stage, stored: &Stored) -> Vec<String> {
+async fn settle(stage: &Fixture, stored: &Stored) -> Vec<String> {
     let mut all = Vec::new();
     for _ in 0..20 {
-        stored.see(&stage.work.shared.index);
-        stage.work.reconcile(&key()).await;
-        let asked = asked(stage);
+        stored.sync_cache(&stage.controller.shared.index);
+        stage.controller.reconcile(&key()).await;
+        let asked = take_requests(stage);
         let is_quiet = !asked.iter().any(|what| what.starts_with("PATCH"));
         all.extend(asked);
         if is_quiet {
@@ -180,7 +180,7 @@ fn patched(path: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_victim_is_marked_let_go_and_the_replicas_put_back_each_by_what_was_read_just_then() {
+async fn surge_marks_pod_releases_hold_and_restores_replicas() {
     let (stage, stored) = drained(|_, _, _| {}).await;
     let status = patched(&format!("{HOLD}/status"));
     let (deployment, victim) = (patched(DEPLOYMENT), patched(&format!("{PODS}/web-a")));
@@ -198,7 +198,7 @@ async fn a_victim_is_marked_let_go_and_the_replicas_put_back_each_by_what_was_re
     assert_eq!(stored.get(HOLD)["status"]["phase"], "Active");
     let (path, stand_in) = serving("d", Clock::wall());
     stored.put(&path, stand_in);
-    stored.write(DEPLOYMENT, &counted(4));
+    stored.write(DEPLOYMENT, &replica_status(4));
     let asked = settle(&stage, &stored).await;
     assert_eq!(asked[..3], [list, deployment.clone(), status], "list pods, update the record, then release");
     assert_eq!(stored.get(DEPLOYMENT)["spec"]["replicas"], 3, "the ReplicaSet deletes the held pod");
@@ -206,7 +206,7 @@ async fn a_victim_is_marked_let_go_and_the_replicas_put_back_each_by_what_was_re
     assert_eq!((&hold["status"]["phase"], &hold["status"]["outcome"]), (&json!("Released"), &json!("HandedOver")));
 
     stored.remove(&format!("{PODS}/web-a"));
-    stored.write(DEPLOYMENT, &counted(3));
+    stored.write(DEPLOYMENT, &replica_status(3));
     settle(&stage, &stored).await;
     let quiet = stored.get(DEPLOYMENT);
     assert_eq!((&quiet["spec"]["replicas"], quiet["metadata"]["annotations"].get(SURGE_ANNOTATION)), (&json!(3), None));
@@ -214,13 +214,13 @@ async fn a_victim_is_marked_let_go_and_the_replicas_put_back_each_by_what_was_re
 }
 
 #[tokio::test]
-async fn a_surge_that_is_refused_is_said_in_the_hold_and_in_one_event() {
+async fn rejected_surge_is_reported_in_hold_and_one_event() {
     let (stage, stored) = drained(|_, _, _| {}).await;
     stored.put(REFUSED, json!(true));
     let look = async || {
-        stored.see(&stage.work.shared.index);
+        stored.sync_cache(&stage.controller.shared.index);
         let before = Clock::wall();
-        let wake = stage.work.reconcile(&key()).await.expect("the workload is requeued");
+        let wake = stage.controller.reconcile(&key()).await.expect("the workload is requeued");
         (wake.duration_since(before).as_secs_f64().round() as i64, stored.get(HOLD)["status"]["message"].clone())
     };
     let (again, message) = look().await;
@@ -232,7 +232,7 @@ async fn a_surge_that_is_refused_is_said_in_the_hold_and_in_one_event() {
     }
     let events = async {
         loop {
-            let asked = stage.api.asked().into_iter().map(|asked| asked.body);
+            let asked = stage.api.take_requests().into_iter().map(|asked| asked.body);
             let reasons: Vec<_> = asked.filter_map(|body| body["reason"].as_str().map(str::to_owned)).collect();
             if !reasons.is_empty() {
                 return reasons;
@@ -251,39 +251,39 @@ async fn a_surge_that_is_refused_is_said_in_the_hold_and_in_one_event() {
 }
 
 #[tokio::test]
-async fn nothing_is_decided_on_pods_that_were_read_before_the_deployment_changed() {
+async fn live_pods_are_discarded_if_deployment_changed() {
     let (stage, stored) = drained(|stored, index, asked| {
         // Another client updates the Deployment during the pod list, and the watch delivers that update first.
-        if asked.what == format!("GET {PODS}") && stored.pods().len() == 4 {
+        if asked.method_and_path == format!("GET {PODS}") && stored.pods().len() == 4 {
             stored.write(DEPLOYMENT, &json!({"metadata": {"labels": {"team": "shop"}}}));
-            stored.see(index);
+            stored.sync_cache(index);
         }
     })
     .await;
     settle(&stage, &stored).await;
     let (path, stand_in) = serving("d", Clock::wall());
     stored.put(&path, stand_in);
-    stored.write(DEPLOYMENT, &counted(4));
-    stored.see(&stage.work.shared.index);
+    stored.write(DEPLOYMENT, &replica_status(4));
+    stored.sync_cache(&stage.controller.shared.index);
     let before = Clock::wall();
-    let wake = stage.work.reconcile(&key()).await.expect("the workload is requeued");
+    let wake = stage.controller.reconcile(&key()).await.expect("the workload is requeued");
     assert!(wake.duration_since(before) <= RETRY + SignedDuration::from_secs(1), "soon");
-    let asked = asked(&stage);
+    let asked = take_requests(&stage);
     assert!(asked.contains(&format!("GET {PODS}")), "{asked:#?}");
     assert!(!asked.contains(&patched(DEPLOYMENT)), "the stale pod list is not used: {asked:#?}");
     assert_eq!(stored.get(HOLD)["status"]["phase"], "Active");
 }
 
 #[tokio::test]
-async fn switched_off_the_controller_puts_replicas_back_by_itself() {
+async fn disabling_holds_restores_replicas() {
     let (stage, stored) = drained(|_, _, _| {}).await;
     settle(&stage, &stored).await;
     assert_eq!(stored.get(DEPLOYMENT)["spec"]["replicas"], 4);
-    let off = Settings::of(&testing::config("evictionHold: {enabled: false}"), "belay-system");
-    stage.work.shared.settings.store(Arc::new(off));
-    stage.work.shared.dirty.take_workloads();
-    stage.work.enqueue_all();
-    assert_eq!(stage.work.take(), BTreeSet::from([key()]), "a configuration change enqueues the workload");
+    let off = Settings::from_config(&testing::config("evictionHold: {enabled: false}"), "belay-system");
+    stage.controller.shared.settings.store(Arc::new(off));
+    stage.controller.shared.dirty.take_workloads();
+    stage.controller.enqueue_all();
+    assert_eq!(stage.controller.take(), BTreeSet::from([key()]), "a configuration change enqueues the workload");
     settle(&stage, &stored).await;
     let back = stored.get(DEPLOYMENT);
     assert_eq!((&back["spec"]["replicas"], back["metadata"]["annotations"].get(SURGE_ANNOTATION)), (&json!(3), None));

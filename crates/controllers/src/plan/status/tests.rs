@@ -52,11 +52,11 @@ fn fields(published: &Published) -> Map<String, Value> {
 }
 
 #[test]
-fn a_large_plan_is_cut_and_says_how_much_is_left_out() {
+fn large_plan_is_truncated_and_counts_omitted_entries() {
     let small = published(&plan(3), Vec::new());
     assert_eq!((small.left_out, small.total), (None, Total { nodes: 6, savings_per_hour: Some("0.5000".into()) }));
     let large = published(&plan(5000), Vec::new());
-    assert!((LARGEST / 2..=LARGEST).contains(&size(&large)), "{}", size(&large));
+    assert!((MAX_PLAN_BYTES / 2..=MAX_PLAN_BYTES).contains(&size(&large)), "{}", size(&large));
     let (left_out, cut) = (large.left_out.unwrap(), large.plan);
     assert_eq!(cut.excluded.len() + left_out.excluded, 5000);
     assert_eq!(cut.lanes[0].obstacles.len() + cut.lanes[0].obstacles_left_out, 5000);
@@ -65,7 +65,7 @@ fn a_large_plan_is_cut_and_says_how_much_is_left_out() {
 }
 
 #[test]
-fn another_moment_and_other_counts_of_sets_are_not_written() {
+fn timestamp_and_set_counts_do_not_cause_a_write() {
     let standing = fields(&published(&plan(3), Vec::new()));
     let mut later = plan(3);
     (later.planned_for, later.lanes[0].sets) = (jiff::Timestamp::MAX, 9);
@@ -76,7 +76,7 @@ fn another_moment_and_other_counts_of_sets_are_not_written() {
 }
 
 #[test]
-fn a_write_leaves_nothing_of_the_plan_before_and_all_of_its_execution() {
+fn patch_replaces_plan_and_keeps_execution_status() {
     let (mut unpriced, mut nothing) = (plan(2), plan(0));
     unpriced.command.as_mut().unwrap().savings_per_hour = None;
     (nothing.command, nothing.further) = (None, Vec::new());
@@ -94,15 +94,15 @@ fn a_write_leaves_nothing_of_the_plan_before_and_all_of_its_execution() {
 }
 
 #[test]
-fn what_keeps_a_pool_is_news_once_however_it_is_worded() {
+fn pool_blocker_is_reported_once_regardless_of_message() {
     let kept = |by: &str, message: &str| KeptBy { node_pool: "a".into(), by: by.into(), message: message.into() };
     let standing = fields(&published(&plan(1), vec![kept("the pod a/b", "so")]));
     let new = published(&plan(1), vec![kept("the pod a/b", "otherwise"), kept("the pod a/c", "so")]);
-    assert_eq!(newly_kept(&standing, &new), [&kept("the pod a/c", "so")]);
+    assert_eq!(new_blockers(&standing, &new), [&kept("the pod a/c", "so")]);
 }
 
 #[test]
-fn a_search_that_was_cut_short_takes_the_place_of_another_only_where_it_has_found_more() {
+fn timed_out_search_replaces_plan_only_if_better() {
     let cut = |entries| Plan { next_lane: Some("Cluster".into()), ..plan(entries) };
     for (new, expected) in [(cut(2), true), (cut(3), true), (cut(4), false), (plan(2), false)] {
         assert_eq!(is_no_better(&cut(3), &new), expected);

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn only_a_known_limit_that_is_shorter_is_told() {
+fn warns_only_for_known_shorter_timeout() {
     let autoscaler = "system:serviceaccount:kube-system:cluster-autoscaler";
     let told =
         evictor_timeout_warning(autoscaler, SignedDuration::from_hours(6)).expect("it gives up after two minutes");

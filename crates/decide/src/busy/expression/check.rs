@@ -13,16 +13,16 @@ use super::schema::{Schema, Type};
 use super::{ENVIRONMENT, ORDERED, parts};
 
 /// Maximum edit distance between an unknown field name and a suggested one.
-const NEAR: usize = 2;
+const MAX_SUGGESTION_DISTANCE: usize = 2;
 
 /// Maximum number of fields to list if none is similar enough to suggest.
-const LISTED: usize = 12;
+const MAX_LISTED_FIELDS: usize = 12;
 
 pub(super) fn mistakes(root: &IdedExpr, pod: Schema<'_>, owner: Schema<'_>) -> Vec<String> {
     let linked = Type::List(Box::new(pod.type_of()));
     let scope =
         vec![("pod", pod.type_of()), ("owner", owner.type_of()), ("linked", linked), ("now", Type::Scalar(Time))];
-    let mut check = Check { scope, found: Vec::new(), owner_fields: 0 };
+    let mut check = TypeChecker { scope, found: Vec::new(), owner_fields: 0 };
     check.condition(root);
     let mut found: Vec<String> = Vec::new();
     for mistake in check.found {
@@ -39,15 +39,15 @@ struct Mistake {
     may_be_of_another_version: bool,
 }
 
-struct Check<'a> {
+struct TypeChecker<'a> {
     scope: Vec<(&'a str, Type<'a>)>,
     found: Vec<Mistake>,
     /// Number of reads of nested owner fields, such as those in `spec` and `status`.
     owner_fields: usize,
 }
 
-impl<'a> Check<'a> {
-    fn wrong(&mut self, text: String) {
+impl<'a> TypeChecker<'a> {
+    fn report(&mut self, text: String) {
         self.found.push(Mistake { text, may_be_of_another_version: false });
     }
 
@@ -57,12 +57,12 @@ impl<'a> Check<'a> {
             self.condition(asked);
             let is_this_version = self.is_sound_alternative(one) && self.found.len() == outside;
             let is_sound = self.is_sound_alternative(other) || is_this_version;
-            return self.excuse(outside, is_sound);
+            return self.drop_version_mistakes(outside, is_sound);
         }
         let found = self.type_of(expression);
         if !matches!(found, Type::Any | Type::Scalar(Bool)) {
             let what = path(expression).unwrap_or_else(|| "a condition".to_owned());
-            self.wrong(format!("{what} is {}, but must be a boolean; add a comparison", found.as_str()));
+            self.report(format!("{what} is {}, but must be a boolean; add a comparison", found.as_str()));
         }
     }
 
@@ -109,17 +109,21 @@ impl<'a> Check<'a> {
                 Ok(field) => return field,
                 Err(fields) => self.unknown_field(&of, name, &fields.keys().map(String::as_str).collect::<Vec<_>>()),
             },
-            other => self.wrong(format!("{of} is {} and has no field {name}", other.as_str())),
+            other => self.report(format!("{of} is {} and has no field {name}", other.as_str())),
         }
         Type::Any
     }
 
     fn unknown_field(&mut self, of: &str, name: &str, fields: &[&str]) {
         let distance = |field: &str| strsim::osa_distance(&field.to_lowercase(), &name.to_lowercase());
-        let meant = fields.iter().map(|field| (distance(field), field)).min().filter(|(distance, _)| *distance <= NEAR);
+        let meant = fields
+            .iter()
+            .map(|field| (distance(field), field))
+            .min()
+            .filter(|(distance, _)| *distance <= MAX_SUGGESTION_DISTANCE);
         let help = match meant {
             Some((_, field)) => format!("did you mean {field}?"),
-            None if fields.len() <= LISTED => format!("valid fields: {}", fields.join(", ")),
+            None if fields.len() <= MAX_LISTED_FIELDS => format!("valid fields: {}", fields.join(", ")),
             None => format!("if it exists in another API version, test '{name}' in {of} and read {of}['{name}']"),
         };
         let may_be_of_another_version = meant.is_none() && of.starts_with("owner");
@@ -151,7 +155,7 @@ impl<'a> Check<'a> {
                 self.condition(asked);
                 return match (self.type_of(one), self.type_of(other)) {
                     (Type::Scalar(one), Type::Scalar(other)) if one == other => Type::Scalar(one),
-                    (list @ Type::List(_), _) if is_collected(other) => list,
+                    (list @ Type::List(_), _) if is_accumulator(other) => list,
                     _ => Type::Any,
                 };
             }
@@ -164,7 +168,7 @@ impl<'a> Check<'a> {
     fn alternatives(&mut self, alternatives: &'a [IdedExpr]) {
         let outside = self.found.len();
         let sound = alternatives.iter().filter(|alternative| self.is_sound_alternative(alternative)).count();
-        self.excuse(outside, sound > 0);
+        self.drop_version_mistakes(outside, sound > 0);
     }
 
     /// Checks a condition, and returns whether it has no errors and reads a nested field of the owner.
@@ -174,25 +178,27 @@ impl<'a> Check<'a> {
         self.found.len() == before.0 && self.owner_fields > before.1
     }
 
-    fn excuse(&mut self, from: usize, has_alternative: bool) {
+    fn drop_version_mistakes(&mut self, from: usize, has_alternative: bool) {
         let inside = self.found.split_off(from).into_iter();
         self.found.extend(inside.filter(|mistake| !(has_alternative && mistake.may_be_of_another_version)));
     }
 
     fn function(&mut self, call: &'a CallExpr, whole: &'a IdedExpr) -> Type<'a> {
-        let text = call.args.last().and_then(text_of);
-        if let Some(problem) = text.and_then(|text| unreadable(call, text)) {
-            self.wrong(problem);
+        let text = call.args.last().and_then(string_literal);
+        if let Some(problem) = text.and_then(|text| invalid_literal_error(call, text)) {
+            self.report(problem);
         }
         let types = self.types_of(whole);
-        if let Some(problem) = misused(&call.func_name, &types) {
-            self.wrong(problem);
+        if let Some(problem) = argument_type_error(&call.func_name, &types) {
+            self.report(problem);
             return Type::Any;
         }
         Type::Scalar(match (call.func_name.as_str(), types.as_slice()) {
-            (op::ADD, [_, list @ Type::List(_)]) if call.args.first().is_some_and(is_collected) => return list.clone(),
+            (op::ADD, [_, list @ Type::List(_)]) if call.args.first().is_some_and(is_accumulator) => {
+                return list.clone();
+            }
             (op::IN, [one, Type::List(element)]) => {
-                self.alike(call, one, element);
+                self.check_same_type(call, one, element);
                 Bool
             }
             (ORDERED, [range]) => return range.clone(),
@@ -205,7 +211,7 @@ impl<'a> Check<'a> {
                 op::EQUALS | op::NOT_EQUALS | op::LESS | op::LESS_EQUALS | op::GREATER | op::GREATER_EQUALS,
                 [one, other],
             ) => {
-                self.alike(call, one, other);
+                self.check_same_type(call, one, other);
                 Bool
             }
             (op::SUBSTRACT, [Type::Scalar(Time), Type::Scalar(Time)]) | ("duration", _) => Duration,
@@ -215,7 +221,7 @@ impl<'a> Check<'a> {
             )
             | ("timestamp", _) => Time,
             (op::ADD | op::SUBSTRACT, [one @ Type::Scalar(_), other @ Type::Scalar(_)]) => {
-                return if self.alike(call, one, other) { one.clone() } else { Type::Any };
+                return if self.check_same_type(call, one, other) { one.clone() } else { Type::Any };
             }
             (op::IN | "contains" | "startsWith" | "endsWith" | "matches", _) => Bool,
             ("string", _) => Text,
@@ -226,7 +232,7 @@ impl<'a> Check<'a> {
     }
 
     /// Returns whether the operands can have the same type, and reports an error if they cannot.
-    fn alike(&mut self, call: &CallExpr, one: &Type<'_>, other: &Type<'_>) -> bool {
+    fn check_same_type(&mut self, call: &CallExpr, one: &Type<'_>, other: &Type<'_>) -> bool {
         let help = match (one, other) {
             (Type::Any, _) | (_, Type::Any) => return true,
             _ if one.as_str() == other.as_str() => return true,
@@ -239,13 +245,13 @@ impl<'a> Check<'a> {
         };
         let (operator, one, other) = (call.func_name.trim_matches(['_', '@']), one.as_str(), other.as_str());
         let at = call.args.iter().rev().find_map(path).map(|path| format!(" at {path}")).unwrap_or_default();
-        self.wrong(format!("mismatched types for {operator}{at}: {one} and {other}{help}"));
+        self.report(format!("mismatched types for {operator}{at}: {one} and {other}{help}"));
         false
     }
 }
 
 /// Returns an error message if the function does not accept these types. The receiver's type comes first.
-fn misused(name: &str, types: &[Type<'_>]) -> Option<String> {
+fn argument_type_error(name: &str, types: &[Type<'_>]) -> Option<String> {
     Some(match (name, types) {
         (op::INDEX, [Type::List(_), Type::Scalar(Text)]) => {
             "a list cannot be indexed by a string; search it with exists()".to_owned()
@@ -268,12 +274,12 @@ fn arguments<'e>(expression: &'e IdedExpr, function: &str) -> Option<&'e [IdedEx
 }
 
 /// Returns whether the expression is a comprehension's accumulator.
-fn is_collected(expression: &IdedExpr) -> bool {
+fn is_accumulator(expression: &IdedExpr) -> bool {
     matches!(&expression.expr, Expr::Ident(name) if name.starts_with('@'))
 }
 
 /// Returns an error message if the function cannot parse its string literal argument.
-fn unreadable(call: &CallExpr, text: &str) -> Option<String> {
+fn invalid_literal_error(call: &CallExpr, text: &str) -> Option<String> {
     let fails = |target: Option<&IdedExpr>| {
         let args = call.args.last().cloned().into_iter().collect();
         let call = CallExpr { func_name: call.func_name.clone(), target: target.cloned().map(Box::new), args };
@@ -294,7 +300,7 @@ fn unreadable(call: &CallExpr, text: &str) -> Option<String> {
     Some(format!("{text:?} is not {wanted}"))
 }
 
-fn text_of(expression: &IdedExpr) -> Option<&str> {
+fn string_literal(expression: &IdedExpr) -> Option<&str> {
     match &expression.expr {
         Expr::Literal(LiteralValue::String(text)) => Some(text.inner()),
         _ => None,
@@ -307,7 +313,8 @@ fn path(expression: &IdedExpr) -> Option<String> {
         Expr::Ident(name) => Some(name.clone()),
         Expr::Select(select) if !select.test => Some(format!("{}.{}", path(&select.operand)?, select.field)),
         Expr::Call(call) if call.func_name == op::INDEX => {
-            let key = call.args.last().and_then(text_of).map_or_else(|| "…".to_owned(), |key| format!("{key:?}"));
+            let key =
+                call.args.last().and_then(string_literal).map_or_else(|| "…".to_owned(), |key| format!("{key:?}"));
             Some(format!("{}[{key}]", path(call.args.first()?)?))
         }
         _ => None,

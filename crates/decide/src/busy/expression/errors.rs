@@ -50,7 +50,7 @@ pub enum CompileError {
     Constant,
     /// The parser failed unexpectedly.
     #[error("internal error in the CEL parser")]
-    Unreadable,
+    ParserFailed,
 }
 
 /// The reason why an evaluation produced no result.
@@ -66,5 +66,5 @@ pub enum EvaluationError {
     #[error("expression returned {0} instead of a boolean")]
     NotABoolean(String),
     #[error("internal error in the CEL interpreter")]
-    Broken,
+    InterpreterPanicked,
 }

@@ -14,7 +14,7 @@ pub(super) struct Names {
 }
 
 impl Names {
-    pub(super) fn of(expression: &IdedExpr) -> Self {
+    pub(super) fn from_expression(expression: &IdedExpr) -> Self {
         let mut names = Self::default();
         names.collect(expression, &mut Vec::new());
         names
@@ -27,7 +27,7 @@ impl Names {
                 self.variables.insert(name.clone());
             }
             // Operators are calls too, but their names are not identifiers.
-            Expr::Call(call) if call.func_name.chars().all(is_part) => {
+            Expr::Call(call) if call.func_name.chars().all(is_identifier_char) => {
                 self.functions.insert(call.func_name.clone());
             }
             Expr::Struct(object) => {
@@ -56,7 +56,7 @@ pub(super) fn position(text: &str, name: &str, called: bool) -> (usize, usize) {
     let stands = |(_, word, is_field, is_called): &(usize, &str, bool, bool)| {
         *word == name && *is_called == called && (called || !is_field)
     };
-    let found = words(text).into_iter().find(stands).map(|(at, ..)| at);
+    let found = identifiers(text).into_iter().find(stands).map(|(at, ..)| at);
     let at = found.or_else(|| text.find(name)).unwrap_or_default();
     let before = text.get(..at).unwrap_or_default();
     let line = before.rsplit('\n').next().unwrap_or_default();
@@ -64,7 +64,7 @@ pub(super) fn position(text: &str, name: &str, called: bool) -> (usize, usize) {
 }
 
 /// Returns each identifier as (offset, text, follows a dot, is called). Skips literals and comments.
-fn words(text: &str) -> Vec<(usize, &str, bool, bool)> {
+fn identifiers(text: &str) -> Vec<(usize, &str, bool, bool)> {
     let mut words = Vec::new();
     let mut rest = text;
     let mut last = ' ';
@@ -73,14 +73,14 @@ fn words(text: &str) -> Vec<(usize, &str, bool, bool)> {
         let length = if rest.starts_with("//") {
             rest.find('\n').unwrap_or(rest.len())
         } else if matches!(first, '\'' | '"') {
-            literal(rest, first, matches!(last, 'r' | 'R'))
-        } else if is_part(first) {
-            rest.find(|next: char| !is_part(next)).unwrap_or(rest.len())
+            literal_length(rest, first, matches!(last, 'r' | 'R'))
+        } else if is_identifier_char(first) {
+            rest.find(|next: char| !is_identifier_char(next)).unwrap_or(rest.len())
         } else {
             first.len_utf8()
         };
         let (word, after) = rest.split_at_checked(length).unwrap_or((rest, ""));
-        if is_part(first) && !first.is_ascii_digit() {
+        if is_identifier_char(first) && !first.is_ascii_digit() {
             words.push((at, word, last == '.', after.trim_start().starts_with('(')));
         }
         if !first.is_whitespace() {
@@ -92,7 +92,7 @@ fn words(text: &str) -> Vec<(usize, &str, bool, bool)> {
 }
 
 /// Returns the length of the string literal at the start of `text`.
-fn literal(text: &str, quote: char, raw: bool) -> usize {
+fn literal_length(text: &str, quote: char, raw: bool) -> usize {
     let triple = [quote; 3].iter().collect::<String>();
     let end = if text.starts_with(&triple) { triple } else { quote.to_string() };
     let mut at = end.len();
@@ -106,6 +106,6 @@ fn literal(text: &str, quote: char, raw: bool) -> usize {
     text.len()
 }
 
-fn is_part(character: char) -> bool {
+fn is_identifier_char(character: char) -> bool {
     character.is_alphanumeric() || character == '_'
 }

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value as Json};
 
 /// Maximum length of a `$ref` chain. The API server uses one, inside an `allOf`. A longer chain is treated as a cycle.
-const MOST_REFERENCES: usize = 8;
+const MAX_REFERENCES: usize = 8;
 
 /// The schema of a value.
 #[derive(Clone, Copy, Debug)]
@@ -79,7 +79,7 @@ impl<'a> Schema<'a> {
             let reference = schema.node["$ref"].as_str().or(schema.node["allOf"][0]["$ref"].as_str())?;
             Some(Self::named(self.definitions, reference.rsplit('/').next()?))
         };
-        std::iter::successors(Some(self), next).take(MOST_REFERENCES).last().unwrap_or(self)
+        std::iter::successors(Some(self), next).take(MAX_REFERENCES).last().unwrap_or(self)
     }
 }
 

@@ -21,13 +21,13 @@ pub(super) fn depth(expression: &IdedExpr) -> usize {
 }
 
 /// Returns whether the worst-case cost exceeds [`MAX_STEPS`].
-pub(super) fn is_too_much(expression: &IdedExpr) -> bool {
-    Work::of(expression).steps > MAX_STEPS
+pub(super) fn is_too_expensive(expression: &IdedExpr) -> bool {
+    Cost::estimate(expression).steps > MAX_STEPS
 }
 
 /// The worst-case cost of an evaluation, and the size of its result.
 #[derive(Clone, Copy)]
-struct Work {
+struct Cost {
     steps: u64,
     /// Number of values in the result.
     size: u64,
@@ -35,15 +35,15 @@ struct Work {
     length: u64,
 }
 
-impl Work {
+impl Cost {
     /// Estimates the cost. Visits each subexpression only once, because repeated visits would multiply with depth.
-    fn of(expression: &IdedExpr) -> Self {
-        let parts: Vec<Self> = parts(expression).into_iter().map(Self::of).collect();
+    fn estimate(expression: &IdedExpr) -> Self {
+        let parts: Vec<Self> = parts(expression).into_iter().map(Self::estimate).collect();
         let steps = parts.iter().map(|part| part.steps).fold(1, u64::saturating_add);
         match &expression.expr {
-            Expr::Unspecified | Expr::Literal(_) => Self::single(steps),
+            Expr::Unspecified | Expr::Literal(_) => Self::scalar(steps),
             // An accumulator, whose cost is counted with its comprehension.
-            Expr::Ident(name) if name.starts_with('@') => Self::single(steps),
+            Expr::Ident(name) if name.starts_with('@') => Self::scalar(steps),
             Expr::Ident(_) | Expr::Select(_) => Self::read(steps),
             Expr::Call(call) => Self::of_call(&call.func_name, &parts, steps),
             Expr::List(_) | Expr::Map(_) | Expr::Struct(_) => {
@@ -55,7 +55,7 @@ impl Work {
     }
 
     /// Returns the cost of a scalar result.
-    fn single(steps: u64) -> Self {
+    fn scalar(steps: u64) -> Self {
         Self { steps, size: 1, length: 0 }
     }
 
@@ -75,17 +75,17 @@ impl Work {
                 Self { steps, size: one.size.max(other.size), length: one.length.max(other.length) }
             }
             (operators::INDEX, _) => Self::read(steps),
-            ("matches", _) => Self::single(steps.saturating_add(MATCH_STEPS)),
-            _ => Self::single(steps),
+            ("matches", _) => Self::scalar(steps.saturating_add(MATCH_STEPS)),
+            _ => Self::scalar(steps),
         }
     }
 
     fn of_loop(one: &ComprehensionExpr, parts: &[Self]) -> Self {
-        let [range, _, condition, step, _] = parts else { return Self::single(u64::MAX) };
+        let [range, _, condition, step, _] = parts else { return Self::scalar(u64::MAX) };
         let each = step.steps.saturating_add(condition.steps);
         let visits = range.steps.saturating_add(range.length.saturating_mul(each));
         if !matches!(one.accu_init.expr, Expr::List(_)) {
-            return Self::single(visits);
+            return Self::scalar(visits);
         }
         // `map` and `filter` copy the entire accumulator for each entry.
         let size = range.length.saturating_mul(step.size);

@@ -25,17 +25,17 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{FORGOTTEN_AFTER, Input, Memory, NodeDrain, Plan, event};
+use super::{DRAIN_ABANDONED_AFTER, Input, Memory, NodeDrain, Plan, event};
 use crate::action::Action;
 use crate::busy::evictor_timeout::evictor_timeout_warning;
 use crate::busy::rule::{OnBusy, OnIdle, Rule, State};
-use crate::busy::state::{OwnerLookup, StateInputs, Verdict, later};
+use crate::busy::state::{OwnerLookup, StateInputs, Verdict, saturating_add};
 use crate::view::hold::{HoldReason, HoldStatus, HoldView, Outcome, Phase};
 use crate::view::{GroupKind, ObjectRef};
 
 /// How long to keep the hold of an existing pod that no rule selects. At first, one watch may only be behind another.
 /// After this time, the pod's labels or the rules must have changed.
-const UNGOVERNED_FOR: SignedDuration = SignedDuration::from_mins(5);
+const UNGOVERNED_GRACE: SignedDuration = SignedDuration::from_mins(5);
 
 /// The pod's rule, state inputs, evaluated state and memory.
 type Observed<'a> = (&'a Rule, &'a StateInputs<'a>, &'a Verdict, &'a Memory);
@@ -46,11 +46,11 @@ pub(super) fn reconcile(input: &Input<'_>, observed: Option<Observed<'_>>, plan:
     for hold in holds {
         let observed = observed.filter(|(_, seen, ..)| *seen.pod.uid == *hold.spec.victim_uid);
         let sequence = match (hold.status.phase, observed) {
-            (Phase::Completed, None) => completed(input, hold, plan),
-            (_, None) => victim_gone(input, hold, plan),
+            (Phase::Completed, None) => delete_after_ttl(input, hold, plan),
+            (_, None) => complete_hold(input, hold, plan),
             // The hold can be `Completed` if no rule selected the pod for a while.
-            (Phase::Released | Phase::Completed, Some(observed)) => forgotten(input, hold, observed, plan),
-            (Phase::Pending | Phase::Active, Some(observed)) => open(input, hold, observed, plan),
+            (Phase::Released | Phase::Completed, Some(observed)) => delete_if_abandoned(input, hold, observed, plan),
+            (Phase::Pending | Phase::Active, Some(observed)) => reconcile_open_hold(input, hold, observed, plan),
         };
         if !sequence.is_empty() {
             plan.sequences.push(sequence);
@@ -59,9 +59,9 @@ pub(super) fn reconcile(input: &Input<'_>, observed: Option<Observed<'_>>, plan:
 }
 
 /// Completes the hold of a pod that no longer exists or that no rule selects any more.
-fn victim_gone(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Action> {
-    let is_there = input.living == Some(hold.spec.victim_uid.as_str());
-    let until = later(hold.spec.requested_at, UNGOVERNED_FOR);
+fn complete_hold(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Action> {
+    let is_there = input.existing_uid == Some(hold.spec.victim_uid.as_str());
+    let until = saturating_add(hold.spec.requested_at, UNGOVERNED_GRACE);
     if is_there && input.now < until {
         plan.wake(Some(until));
         return Vec::new();
@@ -71,7 +71,7 @@ fn victim_gone(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Actio
         (Some(known), _) => (known, "is no longer selected by a busy rule"),
         (None, _) if is_there => (Outcome::NotNeeded, "is no longer selected by a busy rule"),
         (None, HoldReason::Retire) => (Outcome::Retired, "no longer exists"),
-        (None, _) if is_over(&hold.status.reason) => (Outcome::JobEnded, "no longer exists"),
+        (None, _) if is_job_finished(&hold.status.reason) => (Outcome::JobEnded, "no longer exists"),
         (None, _) => (Outcome::VictimGone, "no longer exists"),
     };
     let status = HoldStatus {
@@ -86,12 +86,12 @@ fn victim_gone(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Actio
     vec![Action::UpdateHold { hold: hold.object(), status }]
 }
 
-fn is_over(reason: &str) -> bool {
+fn is_job_finished(reason: &str) -> bool {
     [State::Idle, State::Done].iter().any(|state| state.as_str() == reason)
 }
 
-fn completed(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Action> {
-    let until = later(hold.status.completed_at.unwrap_or(hold.spec.deadline), input.history_ttl);
+fn delete_after_ttl(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Action> {
+    let until = saturating_add(hold.status.completed_at.unwrap_or(hold.spec.deadline), input.history_ttl);
     if input.now < until {
         plan.wake(Some(until));
         return Vec::new();
@@ -100,7 +100,7 @@ fn completed(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Action>
 }
 
 /// Deletes the hold of an idle pod whose eviction is no longer requested.
-fn forgotten(input: &Input<'_>, hold: &HoldView, observed: Observed<'_>, plan: &mut Plan) -> Vec<Action> {
+fn delete_if_abandoned(input: &Input<'_>, hold: &HoldView, observed: Observed<'_>, plan: &mut Plan) -> Vec<Action> {
     let (_, seen, verdict, memory) = observed;
     let Some(since) = memory.idle_since.filter(|_| verdict.state == State::Idle && !seen.pod.terminating) else {
         return Vec::new();
@@ -109,7 +109,7 @@ fn forgotten(input: &Input<'_>, hold: &HoldView, observed: Observed<'_>, plan: &
     // and the node is schedulable. On a cordoned node, a PodDisruptionBudget may still be blocking the drain.
     let released =
         hold.status.released_at.filter(|_| hold.spec.reason == HoldReason::Busy && input.node == NodeDrain::None);
-    let until = later(released.map_or(since, |released| released.min(since)), FORGOTTEN_AFTER);
+    let until = saturating_add(released.map_or(since, |released| released.min(since)), DRAIN_ABANDONED_AFTER);
     if input.now < until {
         plan.wake(Some(until));
         return Vec::new();
@@ -117,7 +117,7 @@ fn forgotten(input: &Input<'_>, hold: &HoldView, observed: Observed<'_>, plan: &
     vec![Action::DeleteHold { hold: hold.object() }]
 }
 
-fn open(input: &Input<'_>, hold: &HoldView, observed: Observed<'_>, plan: &mut Plan) -> Vec<Action> {
+fn reconcile_open_hold(input: &Input<'_>, hold: &HoldView, observed: Observed<'_>, plan: &mut Plan) -> Vec<Action> {
     let (rule, seen, verdict, _) = observed;
     let now = input.now;
     if hold.spec.reason == HoldReason::Busy && rule.spec.on_busy == OnBusy::Allow {
@@ -139,8 +139,8 @@ fn open(input: &Input<'_>, hold: &HoldView, observed: Observed<'_>, plan: &mut P
     match hold.spec.reason {
         HoldReason::Retire => retire(input, rule, hold, seen),
         _ => {
-            let forgotten = forgotten(input, hold, observed, plan);
-            if forgotten.is_empty() { wait(rule, hold, seen, verdict) } else { forgotten }
+            let forgotten = delete_if_abandoned(input, hold, observed, plan);
+            if forgotten.is_empty() { update_busy_status(rule, hold, seen, verdict) } else { forgotten }
         }
     }
 }
@@ -172,7 +172,7 @@ fn retire(input: &Input<'_>, rule: &Rule, hold: &HoldView, seen: &StateInputs<'_
     }
     let note = format!(
         "Deleted {what} instead of evicting its idle pod, so that no job is lost (eviction requested by {})",
-        somebody(&hold.spec.evictor)
+        evictor_name(&hold.spec.evictor)
     );
     vec![
         Action::DeleteOwner {
@@ -189,23 +189,23 @@ fn retire(input: &Input<'_>, rule: &Rule, hold: &HoldView, seen: &StateInputs<'_
     ]
 }
 
-fn wait(rule: &Rule, hold: &HoldView, seen: &StateInputs<'_>, verdict: &Verdict) -> Vec<Action> {
+fn update_busy_status(rule: &Rule, hold: &HoldView, seen: &StateInputs<'_>, verdict: &Verdict) -> Vec<Action> {
     // The state of a terminating pod does not show whether its job finished.
     if seen.pod.terminating && !seen.pod.is_finished() && hold.status.phase == Phase::Active {
         return Vec::new();
     }
-    let reason = if verdict.because.is_unknown() { "Unknown" } else { verdict.state.as_str() };
+    let reason = if verdict.reason.is_unknown() { "Unknown" } else { verdict.state.as_str() };
     if hold.status.phase == Phase::Active && hold.status.reason == reason {
         return Vec::new();
     }
     let message = match verdict.state {
         State::Idle | State::Done => "the pod is not busy; waiting for the client to retry the eviction".to_owned(),
-        _ => crate::busy::eviction::awaited(rule, verdict),
+        _ => crate::busy::eviction::describe_state(rule, verdict),
     };
     let status = HoldStatus { phase: Phase::Active, reason: reason.to_owned(), message, ..hold.status.clone() };
     let mut sequence = vec![Action::UpdateHold { hold: hold.object(), status }];
     if hold.status.phase == Phase::Pending {
-        let evictor = somebody(&hold.spec.evictor);
+        let evictor = evictor_name(&hold.spec.evictor);
         let until = crate::answer::format_time(hold.spec.deadline, hold.spec.requested_at);
         let note = format!(
             "Holding eviction requested by {evictor} while the pod's state is {reason}, until {until} at the latest"
@@ -221,7 +221,7 @@ fn wait(rule: &Rule, hold: &HoldView, seen: &StateInputs<'_>, verdict: &Verdict)
     sequence
 }
 
-fn somebody(evictor: &str) -> &str {
+fn evictor_name(evictor: &str) -> &str {
     if evictor.is_empty() { "an unknown client" } else { evictor }
 }
 

@@ -6,14 +6,14 @@ use serde_json::json;
 
 use crate::busy::create::first_hints;
 use crate::busy::hints::{DO_NOT_DISRUPT, SAFE_TO_EVICT};
-use crate::busy::testing::{Scene, all_hints, in_words, patch, preset_rule};
+use crate::busy::testing::{Scene, all_hints, format_plan, patch, preset_rule};
 use crate::ownership::{Key, MANAGED_ANNOTATION};
 use crate::testing::after;
 use crate::view::PodPhase;
 
 /// Returns a pod as it appears in its create request, without a UID, node or status.
 fn new(phase: &str) -> Scene {
-    Scene::of(phase).with(|scene| {
+    Scene::new(phase).with(|scene| {
         scene.pod.uid = "".into();
         scene.pod.resource_version = "".into();
         scene.pod.created = scene.now;
@@ -22,14 +22,14 @@ fn new(phase: &str) -> Scene {
 }
 
 fn first(scene: &Scene) -> Vec<String> {
-    let adds = first_hints(&scene.compiled(), &scene.seen(), scene.now);
+    let adds = first_hints(&scene.compiled(), &scene.state_inputs(), scene.now);
     adds.iter().map(|(key, value)| format!("{key}={value}")).collect()
 }
 
 const SAFE: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict=true";
 
 #[test]
-fn what_is_known_then_is_told_then() {
+fn initial_hints_match_state_at_creation() {
     let free = [r#"belay.dev/managed={"cluster-autoscaler.kubernetes.io/safe-to-evict":"true"}"#, SAFE];
     let missing = new("Idle").with(|scene| scene.owner = None);
     let unreadable = new("Idle").with(|scene| scene.owner.as_mut().unwrap().object = json!({}));
@@ -54,12 +54,12 @@ fn what_is_known_then_is_told_then() {
 }
 
 #[test]
-fn a_value_in_the_create_is_its_authors_and_not_managed() {
+fn value_in_create_request_is_not_managed() {
     let scene = new("Busy").with(|scene| {
         scene.pod.marks.insert(Key::annotation(DO_NOT_DISRUPT), "true".into());
         scene.pod.marks.insert(Key::annotation(SAFE_TO_EVICT), "true".into());
     });
-    let adds = first_hints(&scene.compiled(), &scene.seen(), scene.now);
+    let adds = first_hints(&scene.compiled(), &scene.state_inputs(), scene.now);
     assert!(
         !adds.contains_key(&Key::annotation(DO_NOT_DISRUPT)) && !adds.contains_key(&Key::annotation(SAFE_TO_EVICT))
     );
@@ -73,7 +73,7 @@ fn a_value_in_the_create_is_its_authors_and_not_managed() {
 }
 
 #[test]
-fn what_needs_no_hints_gets_none() {
+fn pod_that_needs_no_hints_gets_none() {
     for (name, scene) in [
         ("a static pod's mirror", new("Busy").with(|scene| scene.pod.mirror = true)),
         // The controller determines whose record it is.
@@ -88,19 +88,19 @@ fn what_needs_no_hints_gets_none() {
 }
 
 #[test]
-fn the_controller_adds_nothing_to_a_runner_that_never_gets_a_job() {
+fn runner_without_job_is_never_patched() {
     for hints in [all_hints(), crate::busy::HintSwitches::default()] {
         let mut scene = new("Starting").with(|scene| {
             scene.rule = preset_rule("arc-runner");
             scene.rule.hints = hints;
             scene.owner = None;
         });
-        let adds = first_hints(&scene.compiled(), &scene.seen(), scene.now);
+        let adds = first_hints(&scene.compiled(), &scene.state_inputs(), scene.now);
         let adds: BTreeMap<_, _> = adds.into_iter().map(|(key, value)| (key, Some(value))).collect();
         scene.pod.resource_version = "1".into();
         scene.pod.uid = "pod-1".into();
         patch(&mut scene.pod, &adds);
-        let owner = Scene::of("").owner;
+        let owner = Scene::new("").owner;
         for (second, object) in [
             (0, None),
             (2, Some(json!({"metadata": {}}))),
@@ -115,13 +115,13 @@ fn the_controller_adds_nothing_to_a_runner_that_never_gets_a_job() {
                     (Some("n".into()), PodPhase::Running, Some(after(19)));
             }
             scene = scene.at(second);
-            assert_eq!(in_words(&scene.look()), Vec::<Vec<String>>::new(), "after {second} s");
+            assert_eq!(format_plan(&scene.reconcile_once()), Vec::<Vec<String>>::new(), "after {second} s");
         }
     }
 }
 
 #[test]
-fn the_same_create_gets_the_same_hints() {
+fn initial_hints_are_deterministic() {
     let scene = new("Busy").with(|scene| scene.rule.hints = all_hints());
     assert_eq!(first(&scene), first(&scene.clone()));
 }

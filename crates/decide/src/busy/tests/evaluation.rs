@@ -29,7 +29,7 @@ fn object() -> Json {
 }
 
 #[test]
-fn answers_true_and_false() {
+fn evaluates_to_true_and_false() {
     for text in [
         "pod.text == 'x'",
         "has(pod.text) && has(pod.nothing) && !has(pod.absent)",
@@ -55,7 +55,7 @@ fn answers_true_and_false() {
 }
 
 #[test]
-fn numbers_are_those_of_the_object() {
+fn json_numbers_keep_their_value() {
     for text in [
         "pod.one > 0 && pod.one == 1 && pod.one == 1u && pod.one == 1.0",
         "pod.most > pod.one && pod.most == 18446744073709551615u && pod.most > 9223372036854775807",
@@ -68,7 +68,7 @@ fn numbers_are_those_of_the_object() {
 }
 
 #[test]
-fn now_is_a_time() {
+fn now_is_a_timestamp() {
     for text in [
         "now == timestamp('2026-11-30T14:00:00Z')",
         "now - timestamp(pod.date) == duration('60s')",
@@ -81,7 +81,7 @@ fn now_is_a_time() {
 }
 
 #[test]
-fn says_in_few_words_why_there_is_no_answer() {
+fn evaluation_errors_are_concise() {
     for (text, expected) in [
         ("pod.absent", "no such key: absent"),
         ("pod.absent.below == 1", "no such key: absent"),
@@ -124,7 +124,7 @@ fn says_in_few_words_why_there_is_no_answer() {
 }
 
 #[test]
-fn an_error_shows_no_value_of_the_object() {
+fn errors_do_not_leak_object_values() {
     let secret = "hunter2".repeat(1000);
     let pod = json!({"secret": secret, "map": {"token": secret}, "list": [secret], "x": {&secret: 1}});
     for text in [
@@ -147,7 +147,7 @@ fn an_error_shows_no_value_of_the_object() {
 }
 
 #[test]
-fn what_it_reads_is_bounded() {
+fn input_size_is_limited() {
     let list = |length: usize| json!({"a": {"b": vec![0; length]}});
     let map = |length: usize| {
         let entries: serde_json::Map<_, _> = (0..length).map(|one| (one.to_string(), json!(one))).collect();
@@ -179,7 +179,7 @@ fn what_it_reads_is_bounded() {
 
 /// The interpreter's own map order is random.
 #[test]
-fn a_loop_over_a_map_gives_the_same_answer_each_time() {
+fn map_iteration_is_deterministic() {
     let entries: serde_json::Map<_, _> = (0..20).map(|one| (format!("k{one:02}"), json!(one))).collect();
     let mut pod = json!({"map": entries});
     pod["map"]["k10"] = json!("no number");
@@ -234,7 +234,7 @@ fn the_deepest_expression_needs_little_stack() {
 }
 
 /// Generates sequences of valid and invalid tokens.
-fn bits() -> impl Strategy<Value = String> {
+fn token_sequences() -> impl Strategy<Value = String> {
     let words = prop::sample::select(vec![
         "pod",
         "owner",
@@ -347,7 +347,7 @@ fn mutated() -> impl Strategy<Value = String> {
 }
 
 pub(super) fn texts() -> impl Strategy<Value = String> {
-    prop_oneof![4 => bits(), 3 => mutated(), 1 => "[ -~]{0,60}", 1 => "\\PC{0,40}"]
+    prop_oneof![4 => token_sequences(), 3 => mutated(), 1 => "[ -~]{0,60}", 1 => "\\PC{0,40}"]
 }
 
 proptest! {

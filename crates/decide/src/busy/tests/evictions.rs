@@ -8,7 +8,7 @@ use jiff::SignedDuration;
 use serde_json::json;
 
 use crate::answer::{Allowed, Answer, Held};
-use crate::busy::eviction::{Decision, Facts, Memory, PassReason, Read, Step, decide};
+use crate::busy::eviction::{Decision, Facts, Memory, PassReason, ReadSource, Step, decide};
 use crate::busy::hints::BUSY_SINCE;
 use crate::busy::testing::{Scene, hold, moment, rule_of};
 use crate::busy::{OnBusy, OnIdle, OnUnknown, State};
@@ -23,7 +23,7 @@ use crate::view::hold::{HoldReason, Outcome, Phase};
 #[derive(Clone)]
 struct Case {
     scene: Scene,
-    read: Read<'static>,
+    read: ReadSource<'static>,
     uid: Option<&'static str>,
     evictor: &'static str,
     memory: Option<Memory>,
@@ -31,15 +31,15 @@ struct Case {
     uptime: u64,
 }
 
-const FAILED: Read<'static> = Read::Failed("the API server does not answer");
+const FAILED: ReadSource<'static> = ReadSource::Failed("the API server does not answer");
 
 impl Case {
     fn of(scene: Scene) -> Self {
-        Self { scene, read: Read::Cached, uid: None, evictor: "drainer", memory: None, uptime: 10_000 }
+        Self { scene, read: ReadSource::Cached, uid: None, evictor: "drainer", memory: None, uptime: 10_000 }
     }
 
     fn live(scene: Scene) -> Self {
-        Self { read: Read::Live, ..Self::of(scene) }
+        Self { read: ReadSource::Live, ..Self::of(scene) }
     }
 
     fn with(mut self, bend: impl FnOnce(&mut Self)) -> Self {
@@ -64,10 +64,10 @@ impl Case {
         let of = |reason| self.scene.holds.iter().find(|hold| hold.spec.reason == reason);
         let facts = Facts {
             rule: &rule,
-            seen: self.scene.seen(),
+            state_inputs: self.scene.state_inputs(),
             busy: of(HoldReason::Busy),
             retire: of(HoldReason::Retire),
-            read: self.read,
+            source: self.read,
         };
         let request = Request { namespace: "ci", name: "w", uid: self.uid, dry_run: false, evictor: self.evictor };
         let rules = Rules {
@@ -83,7 +83,7 @@ impl Case {
 
     /// Requests the eviction and stores the resulting memory. Also stores the hold if `recorded`.
     #[track_caller]
-    fn ask(&mut self, recorded: bool) -> String {
+    fn request_eviction(&mut self, recorded: bool) -> String {
         let step = self.step();
         if let Step::Decided(decision) = &step {
             self.memory = decision.memory.or(self.memory);
@@ -93,7 +93,7 @@ impl Case {
                 self.scene.holds.push(new);
             }
         }
-        in_words(&step)
+        format_step(&step)
     }
 
     #[track_caller]
@@ -110,10 +110,10 @@ impl Case {
     }
 }
 
-fn in_words(step: &Step) -> String {
+fn format_step(step: &Step) -> String {
     match step {
         Step::Pass(PassReason::Idle) => "pass".into(),
-        Step::Pass(PassReason::NotBegun) => "pass not begun".into(),
+        Step::Pass(PassReason::NotStarted) => "pass not begun".into(),
         Step::Pass(PassReason::NotHeld) => "pass unheld".into(),
         Step::ReadLive => "read".into(),
         Step::Decided(decision) => match &decision.answer {
@@ -128,7 +128,7 @@ fn retiring(phase: &str) -> Scene {
 }
 
 #[test]
-fn each_state_is_answered_as_the_rule_says() {
+fn decision_follows_rule_for_each_state() {
     let table: [(&str, PodPhase, [&str; 4], [&str; 4]); 10] = [
         // Columns: state, pod phase, results for OnIdle::Allow, results for OnIdle::DeleteOwner.
         // Each array: OnBusy::Hold cached and live, then OnBusy::Allow cached and live.
@@ -188,10 +188,10 @@ fn each_state_is_answered_as_the_rule_says() {
     for (state, phase, allow, delete) in table {
         for (on_idle, expected) in [(OnIdle::Allow, allow), (OnIdle::DeleteOwner, delete)] {
             let ways = [
-                (OnBusy::Hold, Read::Cached),
-                (OnBusy::Hold, Read::Live),
-                (OnBusy::Allow, Read::Cached),
-                (OnBusy::Allow, Read::Live),
+                (OnBusy::Hold, ReadSource::Cached),
+                (OnBusy::Hold, ReadSource::Live),
+                (OnBusy::Allow, ReadSource::Cached),
+                (OnBusy::Allow, ReadSource::Live),
             ];
             for ((on_busy, read), expected) in ways.into_iter().zip(expected) {
                 let scene = Scene::settled(state).with(|scene| {
@@ -199,23 +199,23 @@ fn each_state_is_answered_as_the_rule_says() {
                     (scene.rule.on_busy, scene.rule.on_idle) = (on_busy, on_idle);
                 });
                 let step = Case { read, ..Case::of(scene) }.step();
-                assert_eq!(in_words(&step), expected, "{state} {phase:?} {on_busy:?} {on_idle:?} {read:?}");
+                assert_eq!(format_step(&step), expected, "{state} {phase:?} {on_busy:?} {on_idle:?} {read:?}");
             }
         }
     }
 }
 
 #[test]
-fn what_cannot_be_known_is_answered_as_the_rule_says() {
+fn unknown_state_follows_on_unknown() {
     let missing = |scene: &mut Scene| scene.owner = None;
     let broken = |scene: &mut Scene| scene.owner.as_mut().unwrap().object = json!({});
     let young = |scene: &mut Scene| (scene.owner, scene.pod.created) = (None, after(-10));
     for (name, bend, read, busy, idle) in [
-        ("no owner", missing as fn(&mut Scene), Read::Cached, "hold PodStateUnknown", "read"),
-        ("no owner, live read", missing, Read::Live, "hold PodStateUnknown", "pass"),
-        ("no status", broken, Read::Cached, "hold PodStateUnknown", "read"),
-        ("no status, live read", broken, Read::Live, "hold PodStateUnknown", "pass"),
-        ("new pod without an owner", young, Read::Cached, "hold PodStarting", "hold PodStarting"),
+        ("no owner", missing as fn(&mut Scene), ReadSource::Cached, "hold PodStateUnknown", "read"),
+        ("no owner, live read", missing, ReadSource::Live, "hold PodStateUnknown", "pass"),
+        ("no status", broken, ReadSource::Cached, "hold PodStateUnknown", "read"),
+        ("no status, live read", broken, ReadSource::Live, "hold PodStateUnknown", "pass"),
+        ("new pod without an owner", young, ReadSource::Cached, "hold PodStarting", "hold PodStarting"),
         // The live read failed.
         ("idle in the cache", |_| (), FAILED, "hold PodStateUnknown", "pass"),
         ("no owner in the cache", missing, FAILED, "hold PodStateUnknown", "pass"),
@@ -223,19 +223,19 @@ fn what_cannot_be_known_is_answered_as_the_rule_says() {
         for (on_unknown, expected) in [(OnUnknown::Busy, busy), (OnUnknown::Idle, idle)] {
             let scene = Scene::settled("Idle").with(bend).with(|scene| scene.rule.on_unknown = on_unknown);
             let step = Case { read, ..Case::of(scene) }.step();
-            assert_eq!(in_words(&step), expected, "{name}, {on_unknown:?}");
+            assert_eq!(format_step(&step), expected, "{name}, {on_unknown:?}");
         }
     }
     // A rule that allows the eviction of busy pods also allows it if the state is unknown.
     let unheld = Scene::settled("Idle").with(|scene| scene.rule.on_busy = OnBusy::Allow);
-    assert_eq!(in_words(&Case { read: FAILED, ..Case::of(unheld) }.step()), "pass unheld");
+    assert_eq!(format_step(&Case { read: FAILED, ..Case::of(unheld) }.step()), "pass unheld");
     // The cached owner is enough to retire the pod.
     let retired = retiring("Idle").with(|scene| scene.rule.on_unknown = OnUnknown::Idle);
-    assert_eq!(in_words(&Case { read: FAILED, ..Case::of(retired) }.step()), "hold OwnerRetiring");
+    assert_eq!(format_step(&Case { read: FAILED, ..Case::of(retired) }.step()), "hold OwnerRetiring");
 }
 
 #[test]
-fn lets_through_without_a_trace_what_needs_no_protection() {
+fn unprotected_pod_is_allowed_without_storing_state() {
     let busy = || Case::of(Scene::busy_for(60));
     for (name, case, reason) in [
         ("the client meant another pod of that name", busy().with(|case| case.uid = Some("pod-0")), "UidMismatch"),
@@ -250,13 +250,13 @@ fn lets_through_without_a_trace_what_needs_no_protection() {
         assert_eq!((decision.memory, decision.record), (None, None), "{name}");
         assert!(decision.answer.held().is_none(), "{name}");
     }
-    assert_eq!(in_words(&busy().with(|case| case.uid = Some("pod-1")).step()), "hold PodBusy");
+    assert_eq!(format_step(&busy().with(|case| case.uid = Some("pod-1")).step()), "hold PodBusy");
     let restarter = busy().with(|case| case.evictor = "system:serviceaccount:kube-system:vpa-updater");
-    assert_eq!(in_words(&restarter.step()), "hold PodBusy", "a restart also loses the job");
+    assert_eq!(format_step(&restarter.step()), "hold PodBusy", "a restart also loses the job");
 }
 
 #[test]
-fn a_drainer_reads_what_is_awaited_and_until_when() {
+fn denial_includes_cause_and_deadline() {
     let starting = Scene::settled("Idle").with(|scene| {
         scene.rule.startup_grace = SignedDuration::from_secs(7200);
     });
@@ -314,7 +314,7 @@ fn a_drainer_reads_what_is_awaited_and_until_when() {
 }
 
 #[test]
-fn a_first_hold_is_remembered_and_recorded() {
+fn first_hold_is_remembered_and_recorded() {
     for (case, reason, deadline) in [
         (Case::of(Scene::busy_for(60)), HoldReason::Busy, 6 * 3600 - 60),
         (Case::of(Scene::settled("Busy")), HoldReason::Busy, 6 * 3600),
@@ -326,10 +326,10 @@ fn a_first_hold_is_remembered_and_recorded() {
         expected.deadline = after(deadline);
         assert_eq!(decision.record, Some(expected), "{reason:?}");
         let memory = decision.memory.expect("it is remembered");
-        assert_eq!((memory.first, memory.released), (moment(0, 10_000), false));
+        assert_eq!((memory.first_request, memory.released), (moment(0, 10_000), false));
     }
     // If the rule has no owner, the hold's workload is the pod's controller, or empty.
-    let alone = Scene::of("").with(|scene| {
+    let alone = Scene::new("").with(|scene| {
         (scene.rule, scene.owner) = (rule_of(&[(State::Busy, "true")]), None);
     });
     let controlled = Case::of(alone.clone()).decision().record.expect("a record").workload;
@@ -342,7 +342,7 @@ fn a_first_hold_is_remembered_and_recorded() {
 }
 
 #[test]
-fn a_record_of_another_pod_or_for_another_reason_is_none() {
+fn hold_of_another_pod_is_ignored() {
     let foreign = Case::of(Scene::busy_for(60).holding(HoldReason::Busy, 0).with(|scene| {
         scene.holds[0].spec.victim_uid = "pod-0".into();
         scene.holds[0].status.phase = Phase::Released;
@@ -352,54 +352,54 @@ fn a_record_of_another_pod_or_for_another_reason_is_none() {
 
 /// Each reason has a separate hold and deadline.
 #[test]
-fn a_pod_that_was_held_for_long_is_retired_all_the_same() {
+fn pod_is_retired_after_long_busy_hold() {
     for before in ["Busy", "Starting"] {
         let mut case = Case::of(retiring(before));
-        assert_eq!(case.ask(true), format!("hold Pod{before}"));
+        assert_eq!(case.request_eviction(true), format!("hold Pod{before}"));
         // The job finished or never started.
         let mut case = case.after(600).with(|case| {
-            case.scene.say("Idle");
-            case.read = Read::Live;
+            case.scene.set_owner_phase("Idle");
+            case.read = ReadSource::Live;
         });
-        assert_eq!(case.ask(false), "hold OwnerRetiring", "{before}");
+        assert_eq!(case.request_eviction(false), "hold OwnerRetiring", "{before}");
         let spec = case.decision().record.expect("it is to be recorded");
         assert_eq!((spec.reason, spec.requested_at), (HoldReason::Retire, after(600)), "{before}");
         let mut case = case.after(10);
-        assert_eq!(case.ask(true), "hold OwnerRetiring", "{before}");
+        assert_eq!(case.request_eviction(true), "hold OwnerRetiring", "{before}");
         // The controller has deleted the owner, whose finalizer is slow.
         let mut case = case.after(1000).with(|case| {
             for hold in case.scene.holds.iter_mut().filter(|hold| hold.spec.reason == HoldReason::Retire) {
                 hold.status.phase = Phase::Active;
             }
         });
-        assert_eq!(case.ask(true), "hold OwnerRetiring", "{before}");
+        assert_eq!(case.request_eviction(true), "hold OwnerRetiring", "{before}");
     }
     // A pod that was released after `maxBusy` is still retired once it is idle.
     let mut case = Case::of(Scene::busy_for(6 * 3600)).with(|case| case.scene.rule.on_idle = OnIdle::DeleteOwner);
-    assert_eq!(case.ask(true), "allow DeadlinePassed");
-    case.scene.say("Idle");
-    case.read = Read::Live;
-    assert_eq!(case.ask(true), "hold OwnerRetiring");
+    assert_eq!(case.request_eviction(true), "allow DeadlinePassed");
+    case.scene.set_owner_phase("Idle");
+    case.read = ReadSource::Live;
+    assert_eq!(case.request_eviction(true), "hold OwnerRetiring");
 }
 
 /// This happens if there is no leader, the controller lacks permission to delete, or the owner has other pods.
 #[test]
-fn an_idle_pod_whose_owner_nobody_retires_is_let_go_after_a_minute() {
+fn pending_retire_hold_stops_blocking_after_a_minute() {
     let mut case = Case::live(retiring("Idle"));
-    assert_eq!(case.ask(true), "hold OwnerRetiring");
+    assert_eq!(case.request_eviction(true), "hold OwnerRetiring");
     let mut case = case.after(59);
-    assert_eq!(case.ask(true), "hold OwnerRetiring");
+    assert_eq!(case.request_eviction(true), "hold OwnerRetiring");
     let mut case = case.after(1);
-    assert_eq!(case.ask(true), "pass");
+    assert_eq!(case.request_eviction(true), "pass");
     // The pod is then checked with a live read if it is idle, and held if it is busy.
-    case.read = Read::Cached;
-    assert_eq!(case.ask(true), "read");
-    case.scene.say("Busy");
-    assert_eq!(case.ask(true), "hold PodBusy");
+    case.read = ReadSource::Cached;
+    assert_eq!(case.request_eviction(true), "read");
+    case.scene.set_owner_phase("Busy");
+    assert_eq!(case.request_eviction(true), "hold PodBusy");
 }
 
 #[test]
-fn an_owner_that_is_on_its_way_out_has_the_last_word() {
+fn pod_of_terminating_owner_is_held() {
     let going = |state: &str, on_idle| {
         Scene::settled(state).with(|scene| {
             scene.rule.on_idle = on_idle;
@@ -407,28 +407,28 @@ fn an_owner_that_is_on_its_way_out_has_the_last_word() {
         })
     };
     for (state, read, delete, allow) in [
-        ("Idle", Read::Cached, "hold OwnerRetiring", "read"),
-        ("Idle", Read::Live, "hold OwnerRetiring", "pass"),
-        ("Busy", Read::Cached, "hold OwnerRetiring", "hold PodBusy"),
-        ("Starting", Read::Cached, "hold OwnerRetiring", "hold PodStarting"),
-        ("Done", Read::Cached, "pass", "pass"),
+        ("Idle", ReadSource::Cached, "hold OwnerRetiring", "read"),
+        ("Idle", ReadSource::Live, "hold OwnerRetiring", "pass"),
+        ("Busy", ReadSource::Cached, "hold OwnerRetiring", "hold PodBusy"),
+        ("Starting", ReadSource::Cached, "hold OwnerRetiring", "hold PodStarting"),
+        ("Done", ReadSource::Cached, "pass", "pass"),
     ] {
         for (on_idle, expected) in [(OnIdle::DeleteOwner, delete), (OnIdle::Allow, allow)] {
             let case = Case { read, ..Case::of(going(state, on_idle)) };
-            assert_eq!(in_words(&case.step()), expected, "{state} {on_idle:?} {read:?}");
+            assert_eq!(format_step(&case.step()), expected, "{state} {on_idle:?} {read:?}");
         }
     }
     // The owner's deletion was requested but is not visible yet.
     for state in ["Idle", "Busy"] {
         let mut case = Case::of(retiring(state).holding(HoldReason::Retire, 10));
-        assert_eq!(case.ask(true), "hold OwnerRetiring", "{state}");
+        assert_eq!(case.request_eviction(true), "hold OwnerRetiring", "{state}");
         case.scene.holds[0].status.phase = Phase::Released;
-        assert_eq!(case.ask(true), "allow Released", "{state}");
+        assert_eq!(case.request_eviction(true), "allow Released", "{state}");
     }
 }
 
 #[test]
-fn a_dry_run_is_told_what_would_come() {
+fn dry_run_warns_about_hold() {
     let held = Case::of(Scene::busy_for(60)).decision().answer;
     let answer = Answer::Allow(Allowed::DryRun(Box::new(held)));
     let Answer::Allow(allowed) = &answer else { panic!("{answer:?}") };

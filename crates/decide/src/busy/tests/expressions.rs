@@ -14,7 +14,7 @@ fn problem(text: &str) -> String {
 }
 
 #[test]
-fn a_mistake_is_told_with_its_place() {
+fn syntax_error_includes_position() {
     for (text, expected) in [
         ("", "line 1, column 1: mismatched input '<EOF>'"),
         ("  // a comment alone", "line 1, column 21: mismatched input '<EOF>'"),
@@ -41,7 +41,7 @@ fn a_mistake_is_told_with_its_place() {
 }
 
 #[test]
-fn an_unknown_name_is_told_where_it_stands_and_not_where_something_looks_like_it() {
+fn unknown_variable_position_skips_lookalikes() {
     for (text, place) in [
         ("foo", "line 1, column 1"),
         ("pod.x && foo", "line 1, column 10"),
@@ -65,7 +65,7 @@ fn an_unknown_name_is_told_where_it_stands_and_not_where_something_looks_like_it
 }
 
 #[test]
-fn an_expression_reads_only_what_its_rule_has() {
+fn expression_reads_only_variables_of_its_rule() {
     for (known, text, expected) in [
         (&["pod", "now"][..], "owner.x", "line 1, column 1: unknown variable owner; available variables: pod, now"),
         (
@@ -98,7 +98,7 @@ fn an_expression_reads_only_what_its_rule_has() {
 }
 
 #[test]
-fn a_function_that_does_not_exist_is_found_before_it_is_first_met() {
+fn unknown_function_is_rejected_at_compile_time() {
     for (text, expected) in [
         ("frob(pod)", "line 1, column 1: unknown function frob"),
         ("_frob(pod)", "line 1, column 1: unknown function _frob"),
@@ -113,7 +113,7 @@ fn a_function_that_does_not_exist_is_found_before_it_is_first_met() {
 }
 
 #[test]
-fn a_constant_is_no_condition_unless_it_says_that_all_is_one() {
+fn non_boolean_constant_is_rejected() {
     for text in ["1", "'true'", "null", "1.5", "[true]", "{'a': true}"] {
         assert_eq!(problem(text), "expression is a constant that is not a boolean", "{text}");
     }
@@ -123,7 +123,7 @@ fn a_constant_is_no_condition_unless_it_says_that_all_is_one() {
 }
 
 #[test]
-fn every_preset_is_far_within_the_bounds() {
+fn presets_are_well_within_limits() {
     for rule in preset_rules() {
         for (state, text) in &rule.states {
             assert!(text.len() * 4 <= MAX_LENGTH, "{} {state:?} has {} bytes", rule.name, text.len());
@@ -134,7 +134,7 @@ fn every_preset_is_far_within_the_bounds() {
 }
 
 #[test]
-fn an_expression_is_bounded_in_length() {
+fn expression_length_is_limited() {
     let of = |bytes: usize| format!("pod.x == '{}'", "x".repeat(bytes - 11));
     assert_eq!(problem(&of(MAX_LENGTH)), "accepted");
     assert_eq!(problem(&of(MAX_LENGTH + 1)), "expression is 2049 bytes long; the limit is 2048");
@@ -215,7 +215,7 @@ fn no_expression_exhausts_the_stack() {
 }
 
 #[test]
-fn an_expression_is_bounded_in_work() {
+fn expression_cost_is_limited() {
     for text in [
         "linked.exists(a, linked.exists(b, a.metadata.name == b.metadata.name && a.status.phase != b.status.phase))",
         "linked.all(a, a.spec.containers.exists_one(b, has(b.name) && b.name == 'runner'))",

@@ -31,7 +31,7 @@ fn pod() -> Json {
 }
 
 #[test]
-fn keeps_what_is_read_and_nothing_else() {
+fn retains_only_fields_that_are_read() {
     let whole = pod();
     let containers = &whole["spec"]["containers"];
     for (text, expected) in [
@@ -94,13 +94,13 @@ fn keeps_what_is_read_and_nothing_else() {
         ("pod == owner", whole.clone()),
         ("[pod].exists(p, p.x == 1)", whole.clone()),
     ] {
-        let kept = rule(text).unwrap_or_else(|error| panic!("{error}")).pod_fields.of(&whole);
+        let kept = rule(text).unwrap_or_else(|error| panic!("{error}")).pod_fields.project(&whole);
         assert_eq!(kept, expected, "{text}");
     }
 }
 
 #[test]
-fn keeps_of_owners_what_job_fields_name_and_of_linked_pods_what_is_read_of_each() {
+fn retains_owner_job_fields_and_linked_pod_fields() {
     let rule = Rule::compile(preset_rule("arc-runner")).unwrap();
     let owner = json!({
         "metadata": {"name": "r", "deletionTimestamp": "2026-11-30T14:00:00Z", "labels": {"a": "b"}},
@@ -111,12 +111,12 @@ fn keeps_of_owners_what_job_fields_name_and_of_linked_pods_what_is_read_of_each(
         "metadata": {"deletionTimestamp": "2026-11-30T14:00:00Z"},
         "status": {"phase": "Running", "ready": true, "jobId": "1", "jobRequestId": 2, "workflowRunId": 3},
     });
-    assert_eq!(rule.owner_fields.of(&owner), expected);
-    assert_eq!(rule.pod_fields.of(&pod()), json!({}));
+    assert_eq!(rule.owner_fields.project(&owner), expected);
+    assert_eq!(rule.pod_fields.project(&pod()), json!({}));
     // The rule only counts linked pods.
-    assert_eq!(rule.linked_fields.of(&pod()), json!({}));
+    assert_eq!(rule.linked_fields.project(&pod()), json!({}));
 
-    let of = |text: &str| super::fields::rule(text).unwrap().linked_fields.of(&pod());
+    let of = |text: &str| super::fields::rule(text).unwrap().linked_fields.project(&pod());
     assert_eq!(of("linked.exists(p, p.status.phase == 'Running')"), json!({"status": {"phase": "Running"}}));
     assert_eq!(of("linked[0].metadata.name == 'w'"), json!({"metadata": {"name": "w"}}));
     assert_eq!(of("linked.map(p, p) == []"), pod());
@@ -125,7 +125,7 @@ fn keeps_of_owners_what_job_fields_name_and_of_linked_pods_what_is_read_of_each(
 }
 
 #[test]
-fn several_rules_keep_what_any_of_them_reads() {
+fn union_retains_fields_of_all_rules() {
     let of = |text: &str| rule(text).unwrap().pod_fields;
     let parts = [
         of("pod.status.phase == 'x'"),
@@ -134,15 +134,15 @@ fn several_rules_keep_what_any_of_them_reads() {
         of("pod.metadata.labels['a'] == 'x'"),
         of("pod.spec.containers.exists(c, c.name == 'x')"),
     ];
-    let kept = Fields::union(&parts).of(&pod());
+    let kept = Fields::union(&parts).project(&pod());
     let expected = json!({
         "status": {"phase": "Running", "conditions": []},
         "metadata": {"labels": {"app": "ci", "tier": "x"}},
         "spec": {"containers": [{"name": "a"}, {"name": "b"}]},
     });
     assert_eq!(kept, expected);
-    assert_eq!(Fields::union(&[]).of(&pod()), json!({}));
-    assert_eq!(Fields::union([&parts[0], &Fields::All]).of(&pod()), pod());
+    assert_eq!(Fields::union(&[]).project(&pod()), json!({}));
+    assert_eq!(Fields::union([&parts[0], &Fields::All]).project(&pod()), pod());
 }
 
 /// Expressions whose field accesses are hard to analyze.
@@ -223,8 +223,8 @@ proptest! {
         let whole: Vec<&Json> = linked.iter().collect();
         let on_whole = expression.evaluate(&Inputs { pod: &pod, owner: Some(&owner), linked: &whole, now: START });
 
-        let (pod, owner) = (rule.pod_fields.of(&pod), rule.owner_fields.of(&owner));
-        let linked: Vec<Json> = linked.iter().map(|one| rule.linked_fields.of(one)).collect();
+        let (pod, owner) = (rule.pod_fields.project(&pod), rule.owner_fields.project(&owner));
+        let linked: Vec<Json> = linked.iter().map(|one| rule.linked_fields.project(one)).collect();
         let kept: Vec<&Json> = linked.iter().collect();
         let on_kept = expression.evaluate(&Inputs { pod: &pod, owner: Some(&owner), linked: &kept, now: START });
         prop_assert_eq!(on_kept, on_whole, "{} on {} {} {:?}", text, pod, owner, linked);

@@ -22,7 +22,7 @@ const OCEAN: &str = "label:spotinst.io/restrict-scale-down=true";
 const COST: &str = "controller.kubernetes.io/pod-deletion-cost=1048576";
 
 /// Returns the desired hints as `key=value` strings, and when they next change, in seconds after the start.
-fn told(switches: HintSwitches, told: HintState, now: Timestamp) -> (Vec<String>, Option<i64>) {
+fn desired_hints(switches: HintSwitches, told: HintState, now: Timestamp) -> (Vec<String>, Option<i64>) {
     let (values, changes_at) = desired(&switches, told, now);
     let all: Vec<_> = hints::keys().into_iter().collect();
     let named: BTreeSet<_> = all.iter().collect();
@@ -43,7 +43,7 @@ fn sorted(mut values: Vec<&str>) -> Vec<String> {
 }
 
 #[test]
-fn each_reader_is_told_in_its_own_words() {
+fn each_switch_sets_its_own_hint() {
     let nothing = || HintSwitches {
         cluster_autoscaler: AutoscalerHint::None,
         karpenter: false,
@@ -85,22 +85,26 @@ fn each_reader_is_told_in_its_own_words() {
     ] {
         // These hints do not depend on the time.
         for now in [0, 59, 86_400] {
-            assert_eq!(told(switches, HintState::Free, after(now)), (sorted(free.clone()), None), "{name}, free");
+            assert_eq!(
+                desired_hints(switches, HintState::Free, after(now)),
+                (sorted(free.clone()), None),
+                "{name}, free"
+            );
             // An overdue pod keeps its busy-since.
             let overdue = free.iter().copied().chain([SINCE]).collect();
             assert_eq!(
-                told(switches, HintState::Overdue(after(0)), after(now)),
+                desired_hints(switches, HintState::Overdue(after(0)), after(now)),
                 (sorted(overdue), None),
                 "{name}, overdue"
             );
         }
-        let (told, _) = told(switches, HintState::Busy(after(0)), after(0));
+        let (told, _) = desired_hints(switches, HintState::Busy(after(0)), after(0));
         assert_eq!(told, sorted(busy), "{name}, busy");
     }
 }
 
 #[test]
-fn on_completion_is_a_second_step() {
+fn on_completion_replaces_false_after_a_minute() {
     let switches = HintSwitches { cluster_autoscaler: AutoscalerHint::OnCompletion, ..HintSwitches::default() };
     let busy = |safe| sorted(vec![SINCE, safe, KARPENTER, LABEL, DESCHEDULER]);
     for (now, expected) in [
@@ -111,16 +115,16 @@ fn on_completion_is_a_second_step() {
         // A clock that was set back.
         (-60, (busy(UNSAFE), Some(60))),
     ] {
-        assert_eq!(told(switches, HintState::Busy(after(0)), after(now)), expected, "after {now} s");
+        assert_eq!(desired_hints(switches, HintState::Busy(after(0)), after(now)), expected, "after {now} s");
     }
     for other in [AutoscalerHint::SafeToEvict, AutoscalerHint::None] {
         let switches = HintSwitches { cluster_autoscaler: other, ..HintSwitches::default() };
-        assert_eq!(told(switches, HintState::Busy(after(0)), after(0)).1, None, "no change is scheduled");
+        assert_eq!(desired_hints(switches, HintState::Busy(after(0)), after(0)).1, None, "no change is scheduled");
     }
 }
 
 #[test]
-fn no_value_is_one_that_a_reader_takes_for_something_else() {
+fn hint_values_are_valid_for_their_readers() {
     for told in [HintState::Free, HintState::Busy(after(0)), HintState::Overdue(after(0))] {
         for cluster_autoscaler in [AutoscalerHint::SafeToEvict, AutoscalerHint::OnCompletion] {
             for now in [0, 3600] {
@@ -140,7 +144,7 @@ fn no_value_is_one_that_a_reader_takes_for_something_else() {
 }
 
 #[test]
-fn a_record_is_of_hints_where_it_has_one_of_their_keys() {
+fn record_with_hint_key_has_busy_hints() {
     for (record, expected) in [
         (r#"{"karpenter.sh/do-not-disrupt":"true"}"#, true),
         (r#"{"belay.dev/busy-since":null}"#, true),
@@ -159,7 +163,7 @@ fn a_record_is_of_hints_where_it_has_one_of_their_keys() {
 }
 
 #[test]
-fn a_cost_is_left_to_the_ranks_unless_the_rule_asks_for_one() {
+fn ranking_manages_cost_unless_rule_enables_it() {
     let cost = Key::annotation(DELETION_COST);
     for (costs_are_ranked, deletion_cost, expected) in
         [(false, false, true), (false, true, true), (true, true, true), (true, false, false)]

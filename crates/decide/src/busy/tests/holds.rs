@@ -4,7 +4,7 @@ use jiff::SignedDuration;
 
 use crate::action::Action;
 use crate::busy::reconcile::{Input, NodeDrain, Plan, reconcile};
-use crate::busy::testing::{Scene, hold, in_words};
+use crate::busy::testing::{Scene, format_plan, hold};
 use crate::busy::{OnBusy, OnIdle};
 use crate::testing::after;
 use crate::view::PodPhase;
@@ -15,13 +15,13 @@ const RETIRE: &str = "w-pod1-retire";
 const NOTHING: [[&str; 0]; 0] = [];
 
 /// Returns a busy worker with a pending hold.
-fn asked() -> Scene {
+fn pending() -> Scene {
     Scene::busy_for(60).holding(HoldReason::Busy, 0)
 }
 
 /// Returns a busy worker with an active hold.
 fn held() -> Scene {
-    asked().with(Scene::settle)
+    pending().with(Scene::settle)
 }
 
 /// Returns an idle worker with a pending `Retire` hold.
@@ -37,7 +37,7 @@ fn status(scene: &Scene) -> &HoldStatus {
 fn without_pod(holds: &[HoldView], seconds: i64) -> Plan {
     let input = Input {
         governed: None,
-        living: None,
+        existing_uid: None,
         siblings: 0,
         holds: holds.iter().collect(),
         node: NodeDrain::None,
@@ -63,34 +63,34 @@ fn note(plan: &Plan) -> String {
 }
 
 #[test]
-fn a_hold_is_taken_up_with_a_word() {
-    let mut scene = asked();
-    let plan = scene.look();
-    assert_eq!(in_words(&plan), [[format!("{BUSY}: Active Busy"), "event: EvictionHeld".into()]]);
+fn activating_hold_emits_event() {
+    let mut scene = pending();
+    let plan = scene.reconcile_once();
+    assert_eq!(format_plan(&plan), [[format!("{BUSY}: Active Busy"), "event: EvictionHeld".into()]]);
     assert_eq!(
         note(&plan),
         "Holding eviction requested by drainer while the pod's state is Busy, until 20:00:00Z at the latest"
     );
     assert_eq!(status(&scene).message, "the pod is busy (busy rule worker, states[1])");
-    assert_eq!(in_words(&scene.plan()), NOTHING);
+    assert_eq!(format_plan(&scene.plan()), NOTHING);
     assert!(scene.plan().wake_at <= Some(after(6 * 3600)), "its deadline is not missed");
 }
 
 #[test]
-fn a_drainer_that_will_not_wait_so_long_is_named() {
+fn warns_if_eviction_client_may_time_out() {
     let autoscaler = "system:serviceaccount:kube-system:cluster-autoscaler";
-    let scene = asked().with(|scene| scene.holds[0].spec.evictor = autoscaler.into());
+    let scene = pending().with(|scene| scene.holds[0].spec.evictor = autoscaler.into());
     let plan = scene.plan();
     assert_eq!(
-        in_words(&plan),
+        format_plan(&plan),
         [[format!("{BUSY}: Active Busy"), "event: EvictionHeld".into(), "warning: DrainMayNotWait".into()]]
     );
-    let unnamed = asked().with(|scene| scene.holds[0].spec.evictor.clear());
+    let unnamed = pending().with(|scene| scene.holds[0].spec.evictor.clear());
     assert!(note(&unnamed.plan()).starts_with("Holding eviction requested by an unknown client while"));
 }
 
 #[test]
-fn its_status_says_what_the_pod_is_doing() {
+fn hold_status_shows_pod_state() {
     let mut scene = held();
     for (phase, reason, message) in [
         ("Starting", "Starting", "the pod is starting (busy rule worker, states[2])"),
@@ -99,18 +99,18 @@ fn its_status_says_what_the_pod_is_doing() {
         ("Busy", "Busy", "the pod is busy (busy rule worker, states[1])"),
         ("Done", "Done", "the pod is not busy; waiting for the client to retry the eviction"),
     ] {
-        scene.say(phase);
-        let words = in_words(&scene.look());
+        scene.set_owner_phase(phase);
+        let words = format_plan(&scene.reconcile_once());
         assert!(words.contains(&vec![format!("{BUSY}: Active {reason}")]), "{phase}: {words:?}");
         assert_eq!(status(&scene).message, message);
-        assert_eq!(in_words(&scene.plan()), NOTHING, "{phase}, once");
+        assert_eq!(format_plan(&scene.plan()), NOTHING, "{phase}, once");
         if phase == "Done" {
             break;
         }
     }
     let mut scene = held();
     scene.owner = None;
-    scene.look();
+    scene.reconcile_once();
     assert_eq!((&*status(&scene).reason, status(&scene).phase), ("Unknown", Phase::Active));
     assert_eq!(
         status(&scene).message,
@@ -119,17 +119,17 @@ fn its_status_says_what_the_pod_is_doing() {
 }
 
 #[test]
-fn at_its_deadline_it_is_released_with_a_word() {
+fn hold_expires_at_deadline_with_event() {
     let mut scene = held().at(6 * 3600 - 120);
-    assert_eq!(in_words(&scene.plan()), NOTHING);
+    assert_eq!(format_plan(&scene.plan()), NOTHING);
     scene.holds[0].spec.deadline = after(6 * 3600 - 119);
     assert_eq!(scene.plan().wake_at, Some(after(6 * 3600 - 119)));
     let mut scene = scene.at(6 * 3600 - 119);
-    let plan = scene.look();
-    assert_eq!(in_words(&plan), [[format!("{BUSY}: Released Expired"), "warning: HoldExpired".into()]]);
+    let plan = scene.reconcile_once();
+    assert_eq!(format_plan(&plan), [[format!("{BUSY}: Released Expired"), "warning: HoldExpired".into()]]);
     assert_eq!(note(&plan), "Hold released: timed out waiting for the job to finish (maxBusy of busy rule worker)");
     assert_eq!((status(&scene).outcome, status(&scene).released_at), (Some(Outcome::Expired), Some(scene.now)));
-    assert_eq!(in_words(&scene.plan()), NOTHING, "a release is final");
+    assert_eq!(format_plan(&scene.plan()), NOTHING, "a release is final");
     // The hold stays released while the job continues.
     for second in [6 * 3600 - 118, 7 * 3600] {
         let mut scene = scene.clone().at(second);
@@ -137,12 +137,12 @@ fn at_its_deadline_it_is_released_with_a_word() {
         assert_eq!((status(&scene).phase, status(&scene).outcome), (Phase::Released, Some(Outcome::Expired)));
     }
     // A hold that is still pending at its deadline also expires.
-    let late = asked().with(|scene| scene.holds[0].spec.deadline = after(0));
-    assert_eq!(in_words(&late.plan()), [[format!("{BUSY}: Released Expired"), "warning: HoldExpired".into()]]);
+    let late = pending().with(|scene| scene.holds[0].spec.deadline = after(0));
+    assert_eq!(format_plan(&late.plan()), [[format!("{BUSY}: Released Expired"), "warning: HoldExpired".into()]]);
 }
 
 #[test]
-fn when_the_pod_is_gone_it_is_completed_and_says_how_it_ended() {
+fn hold_of_deleted_pod_completes_with_outcome() {
     let of = |reason: HoldReason, phase: Phase, word: &str, outcome: Option<Outcome>| HoldView {
         status: HoldStatus { phase, reason: word.into(), outcome, ..HoldStatus::default() },
         ..hold(reason, after(0))
@@ -162,7 +162,7 @@ fn when_the_pod_is_gone_it_is_completed_and_says_how_it_ended() {
         ),
     ] {
         let plan = without_pod(std::slice::from_ref(&hold), 100);
-        assert_eq!(in_words(&plan), [[format!("{}: Completed {}", hold.name, expected.as_str())]], "{name}");
+        assert_eq!(format_plan(&plan), [[format!("{}: Completed {}", hold.name, expected.as_str())]], "{name}");
         let status = updated(&plan);
         assert_eq!((status.outcome, status.completed_at), (Some(expected), Some(after(100))), "{name}");
         assert_eq!(status.message, "pod w no longer exists");
@@ -172,21 +172,21 @@ fn when_the_pod_is_gone_it_is_completed_and_says_how_it_ended() {
             scene.pod.uid = "pod-2".into();
             scene.holds = vec![hold.clone()];
         });
-        let words = in_words(&successor.at(100).plan());
+        let words = format_plan(&successor.at(100).plan());
         assert_eq!(words, [[format!("{}: Completed {}", hold.name, expected.as_str())]], "{name}, with a successor");
     }
 }
 
 #[test]
-fn when_the_job_ends_with_its_pod_the_hold_says_so() {
-    let mut scene = held().with(|scene| scene.say("Done"));
+fn finished_job_completes_hold_as_job_ended() {
+    let mut scene = held().with(|scene| scene.set_owner_phase("Done"));
     scene.settle();
     let plan = without_pod(&scene.holds, 30);
     assert_eq!(updated(&plan).outcome, Some(Outcome::JobEnded));
 }
 
 #[test]
-fn history_is_kept_for_its_time() {
+fn completed_hold_is_deleted_after_ttl() {
     let mut hold = hold(HoldReason::Busy, after(0));
     hold.status = HoldStatus {
         phase: Phase::Completed,
@@ -195,18 +195,18 @@ fn history_is_kept_for_its_time() {
         ..HoldStatus::default()
     };
     let plan = without_pod(std::slice::from_ref(&hold), 100 + 3599);
-    assert_eq!((in_words(&plan), plan.wake_at), (Vec::new(), Some(after(100 + 3600))));
+    assert_eq!((format_plan(&plan), plan.wake_at), (Vec::new(), Some(after(100 + 3600))));
     let plan = without_pod(std::slice::from_ref(&hold), 100 + 3600);
-    assert_eq!(in_words(&plan), [[format!("{BUSY}: delete")]]);
+    assert_eq!(format_plan(&plan), [[format!("{BUSY}: delete")]]);
 }
 
 #[test]
-fn a_pod_that_stays_idle_is_not_being_evicted_any_more() {
-    let mut scene = held().with(|scene| scene.say("Idle"));
-    scene.look();
-    scene.look();
+fn hold_is_deleted_after_an_idle_minute() {
+    let mut scene = held().with(|scene| scene.set_owner_phase("Idle"));
+    scene.reconcile_once();
+    scene.reconcile_once();
     let scene = scene.at(59);
-    assert!(!in_words(&scene.plan()).iter().flatten().any(|word| word.contains("delete")));
+    assert!(!format_plan(&scene.plan()).iter().flatten().any(|word| word.contains("delete")));
     assert!(scene.plan().wake_at <= Some(after(60)));
     let mut scene = scene.at(60);
     scene.settle();
@@ -215,9 +215,9 @@ fn a_pod_that_stays_idle_is_not_being_evicted_any_more() {
 }
 
 #[test]
-fn a_restart_begins_the_minute_anew() {
-    let mut scene = held().with(|scene| scene.say("Idle"));
-    scene.look();
+fn controller_restart_resets_idle_minute() {
+    let mut scene = held().with(|scene| scene.set_owner_phase("Idle"));
+    scene.reconcile_once();
     let mut scene = scene.at(59).with(|scene| scene.memory = None);
     scene.settle();
     let mut scene = scene.at(118);
@@ -229,7 +229,7 @@ fn a_restart_begins_the_minute_anew() {
 }
 
 #[test]
-fn a_released_hold_of_a_pod_that_stays_idle_goes_too() {
+fn released_hold_of_idle_pod_is_deleted() {
     for phase in [Phase::Released, Phase::Completed] {
         let mut scene = Scene::settled("Idle").holding(HoldReason::Busy, 0).with(|scene| {
             scene.holds[0].status = HoldStatus {
@@ -249,12 +249,12 @@ fn a_released_hold_of_a_pod_that_stays_idle_goes_too() {
 
 /// A job that is killed with its pod did not finish.
 #[test]
-fn what_a_pod_does_while_it_is_killed_says_nothing_of_its_job() {
+fn state_of_terminating_pod_is_ignored() {
     let mut scene = held().with(|scene| {
         scene.pod.terminating = true;
-        scene.say("Done");
+        scene.set_owner_phase("Done");
     });
-    assert_eq!(in_words(&scene.look()), NOTHING);
+    assert_eq!(format_plan(&scene.reconcile_once()), NOTHING);
     let gone = updated(&without_pod(&scene.holds, 60));
     assert_eq!(gone.outcome, Some(Outcome::VictimGone));
     // The job of a pod that succeeded did finish.
@@ -262,19 +262,19 @@ fn what_a_pod_does_while_it_is_killed_says_nothing_of_its_job() {
         scene.pod.terminating = true;
         scene.pod.phase = PodPhase::Succeeded;
     });
-    scene.look();
+    scene.reconcile_once();
     assert_eq!(updated(&without_pod(&scene.holds, 60)).outcome, Some(Outcome::JobEnded));
 }
 
 /// A client that rarely retries may find the worker busy with a new job each time. The hold keeps one deadline.
 #[test]
-fn jobs_that_follow_each_other_closely_do_not_prolong_a_hold() {
+fn consecutive_jobs_do_not_extend_hold() {
     let mut scene = held();
     for second in [20, 40, 60, 80] {
-        scene.say("Idle");
+        scene.set_owner_phase("Idle");
         let mut idle = scene.clone().at(second);
         idle.settle();
-        idle.say("Busy");
+        idle.set_owner_phase("Busy");
         let mut busy = idle.at(second + 10);
         busy.settle();
         assert_eq!(busy.holds.len(), 1, "{second}");
@@ -286,13 +286,13 @@ fn jobs_that_follow_each_other_closely_do_not_prolong_a_hold() {
 /// Two watches deliver the pod, and one can be ahead. If no rule selects the pod for longer, its labels or the rules
 /// have changed.
 #[test]
-fn a_hold_of_a_pod_that_is_there_and_ungoverned_waits_for_its_rule() {
+fn hold_of_unselected_pod_completes_after_grace() {
     let hold = hold(HoldReason::Busy, after(0));
     let plan = |seconds| {
         let uid = hold.spec.victim_uid.clone();
         let input = Input {
             governed: None,
-            living: Some(&uid),
+            existing_uid: Some(&uid),
             siblings: 0,
             holds: vec![&hold],
             node: NodeDrain::None,
@@ -301,20 +301,20 @@ fn a_hold_of_a_pod_that_is_there_and_ungoverned_waits_for_its_rule() {
         };
         reconcile(&input, None)
     };
-    assert_eq!(in_words(&plan(299)), NOTHING);
+    assert_eq!(format_plan(&plan(299)), NOTHING);
     assert_eq!(plan(299).wake_at, Some(after(300)));
-    assert_eq!(in_words(&plan(300)), [[format!("{BUSY}: Completed NotNeeded")]]);
+    assert_eq!(format_plan(&plan(300)), [[format!("{BUSY}: Completed NotNeeded")]]);
     assert_eq!(updated(&plan(300)).message, "pod w is no longer selected by a busy rule");
 }
 
 #[test]
-fn an_owner_with_other_pods_or_on_its_way_out_is_not_deleted() {
+fn shared_or_terminating_owner_is_not_deleted() {
     let scene = retired();
     let rule = scene.compiled();
     let plan = |siblings| {
         let input = Input {
-            governed: Some((&rule, scene.seen())),
-            living: Some(&scene.pod.uid),
+            governed: Some((&rule, scene.state_inputs())),
+            existing_uid: Some(&scene.pod.uid),
             siblings,
             holds: scene.holds.iter().collect(),
             node: NodeDrain::None,
@@ -323,35 +323,35 @@ fn an_owner_with_other_pods_or_on_its_way_out_is_not_deleted() {
         };
         reconcile(&input, None)
     };
-    assert_eq!(in_words(&plan(1)), NOTHING, "the others may be busy");
-    assert!(in_words(&plan(0)).concat().iter().any(|word| word.ends_with(": delete")));
+    assert_eq!(format_plan(&plan(1)), NOTHING, "the others may be busy");
+    assert!(format_plan(&plan(0)).concat().iter().any(|word| word.ends_with(": delete")));
     let going = retired().with(|scene| scene.owner.as_mut().expect("the owner").terminating = true);
-    assert_eq!(in_words(&going.plan()), [[format!("{RETIRE}: Active OwnerRetiring")]], "already being deleted");
+    assert_eq!(format_plan(&going.plan()), [[format!("{RETIRE}: Active OwnerRetiring")]], "already being deleted");
 }
 
 #[test]
-fn a_hold_of_a_rule_that_holds_no_more_is_released() {
+fn hold_is_released_when_rule_stops_holding() {
     let mut scene = held().with(|scene| scene.rule.on_busy = OnBusy::Allow);
-    let plan = scene.look();
-    assert_eq!(in_words(&plan), [[format!("{BUSY}: Released NotNeeded"), "event: EvictionReleased".into()]]);
+    let plan = scene.reconcile_once();
+    assert_eq!(format_plan(&plan), [[format!("{BUSY}: Released NotNeeded"), "event: EvictionReleased".into()]]);
     assert_eq!(note(&plan), "Hold released: busy rule worker no longer holds busy pods");
     // The same applies if the rule stops deleting owners.
     let mut scene = retired().with(|scene| scene.rule.on_idle = OnIdle::Allow);
-    let plan = scene.look();
-    assert_eq!(in_words(&plan), [[format!("{RETIRE}: Released NotNeeded"), "event: EvictionReleased".into()]]);
+    let plan = scene.reconcile_once();
+    assert_eq!(format_plan(&plan), [[format!("{RETIRE}: Released NotNeeded"), "event: EvictionReleased".into()]]);
     assert_eq!(note(&plan), "Hold released: busy rule worker no longer deletes the owners of idle pods");
 }
 
 #[test]
 fn the_owner_is_deleted_once() {
     let mut scene = retired();
-    let plan = scene.look();
+    let plan = scene.reconcile_once();
     let expected = [
         "Runner.ci.example w runner-1: delete".to_owned(),
         format!("{RETIRE}: Active OwnerRetiring"),
         "event: OwnerRetired".into(),
     ];
-    assert_eq!(in_words(&plan), [expected]);
+    assert_eq!(format_plan(&plan), [expected]);
     assert_eq!(
         note(&plan),
         "Deleted Runner w instead of evicting its idle pod, so that no job is lost (eviction requested by drainer)"
@@ -359,21 +359,21 @@ fn the_owner_is_deleted_once() {
     assert_eq!(status(&scene).message, "waiting for the deletion of Runner w to remove the pod");
     // The hold waits for the owner's finalizer, regardless of the pod's state.
     for phase in ["Idle", "Busy", "Idle", "Done"] {
-        scene.say(phase);
+        scene.set_owner_phase(phase);
         scene.settle();
         assert_eq!((&*status(&scene).reason, status(&scene).phase), ("OwnerRetiring", Phase::Active), "{phase}");
         scene.now += SignedDuration::from_secs(100);
     }
     // A restarted controller does not delete the owner again.
     scene.memory = None;
-    assert!(!in_words(&scene.plan()).iter().flatten().any(|word| word.contains("delete")));
+    assert!(!format_plan(&scene.plan()).iter().flatten().any(|word| word.contains("delete")));
     let plan = without_pod(&scene.holds, 1000);
     assert_eq!(updated(&plan).outcome, Some(Outcome::Retired));
 }
 
 /// Deletion and status update are one sequence. If the deletion fails, the update is skipped and both are retried.
 #[test]
-fn the_owner_is_deleted_before_that_is_said() {
+fn owner_is_deleted_before_status_update() {
     let plan = retired().plan();
     let kinds: Vec<_> = plan.sequences[0]
         .iter()
@@ -391,16 +391,16 @@ fn the_owner_is_deleted_before_that_is_said() {
 }
 
 #[test]
-fn an_owner_that_does_not_let_go_in_time_is_told() {
+fn retire_hold_expires_with_event() {
     let mut scene = retired().with(Scene::settle).at(6 * 3600);
-    let plan = scene.look();
-    assert_eq!(in_words(&plan), [[format!("{RETIRE}: Released Expired"), "warning: HoldExpired".into()]]);
+    let plan = scene.reconcile_once();
+    assert_eq!(format_plan(&plan), [[format!("{RETIRE}: Released Expired"), "warning: HoldExpired".into()]]);
     assert_eq!(note(&plan), "Hold released: timed out waiting for the deletion of the pod's owner");
 }
 
 #[test]
-fn holds_are_looked_after_in_the_same_order_each_time() {
-    let mut scene = asked().holding(HoldReason::Retire, 5);
+fn holds_are_reconciled_in_stable_order() {
+    let mut scene = pending().holding(HoldReason::Retire, 5);
     scene.rule.on_idle = OnIdle::DeleteOwner;
     let expected = [
         vec![
@@ -410,16 +410,16 @@ fn holds_are_looked_after_in_the_same_order_each_time() {
         ],
         vec![format!("{BUSY}: Active Busy"), "event: EvictionHeld".into()],
     ];
-    assert_eq!(in_words(&scene.plan()), expected);
+    assert_eq!(format_plan(&scene.plan()), expected);
     scene.holds.reverse();
-    assert_eq!(in_words(&scene.plan()), expected);
+    assert_eq!(format_plan(&scene.plan()), expected);
 }
 
 #[test]
-fn a_terminating_pods_hold_stays_until_it_is_gone() {
+fn hold_remains_while_pod_is_terminating() {
     for phase in ["Busy", "Idle"] {
         let mut scene = held().with(|scene| scene.pod.terminating = true);
-        scene.say(phase);
+        scene.set_owner_phase(phase);
         scene.settle();
         let mut scene = scene.at(600);
         scene.settle();
@@ -429,7 +429,7 @@ fn a_terminating_pods_hold_stays_until_it_is_gone() {
 
 /// A user who can create holds must not gain the controller's permission to delete objects.
 #[test]
-fn only_the_pods_own_owner_is_deleted_for_it() {
+fn only_the_actual_owner_is_deleted() {
     type Bend = fn(&mut Scene);
     for (name, bend) in [
         ("another object of the kind", (|scene| scene.holds[0].spec.workload.uid = "runner-2".into()) as Bend),
@@ -440,7 +440,7 @@ fn only_the_pods_own_owner_is_deleted_for_it() {
         ("a cluster-scoped owner", |scene| scene.owner.as_mut().unwrap().namespace = "".into()),
     ] {
         let scene = retired().with(bend);
-        let words = in_words(&scene.plan());
+        let words = format_plan(&scene.plan());
         assert!(!words.iter().flatten().any(|word| word.contains("delete")), "{name}: {words:?}");
         assert!(scene.plan().wake_at <= Some(after(6 * 3600)), "{name}: the hold still expires");
     }

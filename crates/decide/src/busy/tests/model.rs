@@ -21,7 +21,7 @@ use jiff::SignedDuration;
 use serde_json::{Value as Json, json};
 
 use self::controller::Leader;
-use self::laws::Laws;
+use self::laws::Invariants;
 use self::replicas::Replica;
 use crate::busy::create::first_hints;
 use crate::busy::testing::{all_hints, bump, worker, worker_rule};
@@ -41,7 +41,7 @@ struct Config {
 
 /// The cached objects at one point in time. Each kind has a separate watch.
 #[derive(Clone)]
-struct Moment {
+struct Snapshot {
     pod: Rc<BusyPod>,
     owner: Option<Rc<Owner>>,
     linked: Rc<Vec<Json>>,
@@ -56,13 +56,13 @@ type Lag = [u8; 3];
 struct Cache([usize; 3]);
 
 impl Cache {
-    fn look(&mut self, history: &[Moment], lag: Lag) -> Moment {
+    fn read(&mut self, history: &[Snapshot], lag: Lag) -> Snapshot {
         let last = history.len() - 1;
         for (at, lag) in self.0.iter_mut().zip(lag) {
             *at = (*at).max(last.saturating_sub(usize::from(lag)));
         }
         let [pod, owner, holds] = self.0.map(|at| &history[at]);
-        Moment {
+        Snapshot {
             pod: Rc::clone(&pod.pod),
             owner: owner.owner.clone(),
             linked: Rc::clone(&owner.linked),
@@ -71,8 +71,8 @@ impl Cache {
     }
 }
 
-impl Moment {
-    fn seen(&self) -> StateInputs<'_> {
+impl Snapshot {
+    fn state_inputs(&self) -> StateInputs<'_> {
         StateInputs {
             pod: &self.pod,
             owner: self.owner.as_deref().map_or(OwnerLookup::Missing, OwnerLookup::Owner),
@@ -93,10 +93,10 @@ struct World {
     owner: Option<Owner>,
     linked: Vec<Json>,
     holds: Vec<HoldView>,
-    history: Vec<Moment>,
+    history: Vec<Snapshot>,
     leader: Leader,
     replicas: [Replica; 2],
-    laws: Laws,
+    laws: Invariants,
     /// The source of unique UIDs and resource versions.
     counter: u64,
 }
@@ -123,32 +123,32 @@ impl World {
             history: Vec::new(),
             leader: Leader::default(),
             replicas: Default::default(),
-            laws: Laws::default(),
+            laws: Invariants::default(),
             counter: 1,
         };
-        world.say(Some("Idle"));
-        world.see();
+        world.set_owner_phase(Some("Idle"));
+        world.record_snapshot();
         world
     }
 
     /// Appends the current state to the history that caches read.
-    fn see(&mut self) {
+    fn record_snapshot(&mut self) {
         fn shared<T: PartialEq + Clone>(before: Option<&Rc<T>>, now: &T) -> Rc<T> {
             before.filter(|before| ***before == *now).map_or_else(|| Rc::new(now.clone()), Rc::clone)
         }
         let before = self.history.last();
-        let moment = Moment {
+        let moment = Snapshot {
             pod: shared(before.map(|moment| &moment.pod), &self.pod),
             owner: self.owner.as_ref().map(|now| shared(before.and_then(|moment| moment.owner.as_ref()), now)),
             linked: shared(before.map(|moment| &moment.linked), &self.linked),
             holds: shared(before.map(|moment| &moment.holds), &self.holds),
         };
         self.history.push(moment);
-        self.note_spell();
+        self.update_period();
     }
 
     /// Sets the owner's phase, or deletes the owner if `None`.
-    fn say(&mut self, phase: Option<&str>) {
+    fn set_owner_phase(&mut self, phase: Option<&str>) {
         self.owner = phase.map(|phase| Owner {
             namespace: "ci".into(),
             name: "w".into(),
@@ -168,7 +168,7 @@ impl World {
     /// Recreates the pod with the same name and `own` in its create request. The webhook adds the initial hints.
     fn recreate(&mut self, own: Option<(Key, &str)>, lag: Lag) {
         self.counter += 1;
-        let owner = self.replicas[0].cache.look(&self.history, lag).owner;
+        let owner = self.replicas[0].cache.read(&self.history, lag).owner;
         let mut pod = BusyPod {
             uid: "".into(),
             created: after(self.time),
@@ -187,6 +187,6 @@ impl World {
         (pod.phase, pod.node, pod.ready_since) = (PodPhase::Running, Some("node-1".into()), Some(after(self.time)));
         pod.resource_version = (self.counter * 1_000_000).to_string().into();
         self.pod = pod;
-        self.laws.another_pod(&self.pod);
+        self.laws.on_pod_created(&self.pod);
     }
 }

@@ -9,8 +9,8 @@ use jiff::SignedDuration;
 
 use crate::action::Action;
 use crate::busy::hints::{BUSY_LABEL, BUSY_SINCE, DELETION_COST, DO_NOT_DISRUPT, PREFER_NO_EVICTION, SAFE_TO_EVICT};
-use crate::busy::reconcile::{Plan, forget};
-use crate::busy::testing::{Scene, all_hints, bump, in_words, patch};
+use crate::busy::reconcile::{Plan, remove_hints};
+use crate::busy::testing::{Scene, all_hints, bump, format_plan, patch};
 use crate::busy::{AutoscalerHint, HintSwitches, OnUnknown};
 use crate::ownership::{Key, MANAGED_ANNOTATION};
 use crate::testing::after;
@@ -37,7 +37,7 @@ fn wakes_in(scene: &Scene, plan: &Plan) -> Option<i64> {
 #[track_caller]
 fn assert_quiet(scene: &Scene) {
     let plan = scene.plan();
-    assert_eq!(in_words(&plan), Vec::<Vec<String>>::new());
+    assert_eq!(format_plan(&plan), Vec::<Vec<String>>::new());
 }
 
 fn key(name: &str) -> Key {
@@ -45,16 +45,16 @@ fn key(name: &str) -> Key {
 }
 
 #[test]
-fn a_pod_that_was_there_before_is_told_in_one_patch() {
+fn existing_pod_gets_hints_in_one_patch() {
     for (phase, expected) in [
         ("Idle", FREE.iter().map(|&one| one.to_owned()).collect()),
         ("Starting", FREE.iter().map(|&one| one.to_owned()).collect()),
         ("Done", FREE.iter().map(|&one| one.to_owned()).collect()),
         ("Busy", busy("2026-11-30T14:00:00Z")),
     ] {
-        let mut scene = Scene::of(phase);
-        let plan = scene.look();
-        assert_eq!(in_words(&plan), [["w: patch"]], "{phase}");
+        let mut scene = Scene::new(phase);
+        let plan = scene.reconcile_once();
+        assert_eq!(format_plan(&plan), [["w: patch"]], "{phase}");
         assert_eq!(scene.marks(), expected, "{phase}");
         assert_quiet(&scene);
         // The record lists exactly the written values.
@@ -67,8 +67,8 @@ fn a_pod_that_was_there_before_is_told_in_one_patch() {
 }
 
 #[test]
-fn every_patch_is_of_the_pod_that_was_looked_at() {
-    let plan = Scene::of("Busy").plan();
+fn patch_targets_observed_pod_version() {
+    let plan = Scene::new("Busy").plan();
     let Some(Action::PatchPod { pod, .. }) = plan.sequences.first().and_then(|sequence| sequence.first()) else {
         panic!("{plan:?}");
     };
@@ -78,8 +78,8 @@ fn every_patch_is_of_the_pod_that_was_looked_at() {
 }
 
 #[test]
-fn switches_add_and_take_away_what_they_switch() {
-    let mut scene = Scene::of("Busy").with(|scene| scene.rule.hints = all_hints());
+fn switches_add_and_remove_their_hints() {
+    let mut scene = Scene::new("Busy").with(|scene| scene.rule.hints = all_hints());
     scene.settle();
     assert_eq!(scene.marks().len(), 8);
     let switched_off = HintSwitches {
@@ -101,88 +101,88 @@ fn switches_add_and_take_away_what_they_switch() {
 }
 
 #[test]
-fn busy_is_told_at_once_and_idle_after_the_debounce() {
+fn busy_is_immediate_and_idle_is_debounced() {
     let mut scene = Scene::settled("Busy");
-    scene.look();
+    scene.reconcile_once();
     assert_eq!(scene.marks(), busy("2026-11-30T14:00:00Z"));
 
-    scene.say("Idle");
+    scene.set_owner_phase("Idle");
     let mut scene = scene.at(100);
-    let plan = scene.look();
-    assert_eq!((in_words(&plan).len(), wakes_in(&scene, &plan)), (0, Some(15)));
+    let plan = scene.reconcile_once();
+    assert_eq!((format_plan(&plan).len(), wakes_in(&scene, &plan)), (0, Some(15)));
     let mut scene = scene.at(114);
     assert_eq!(wakes_in(&scene, &scene.plan()), Some(1));
-    scene.look();
+    scene.reconcile_once();
     assert_eq!(scene.marks(), busy("2026-11-30T14:00:00Z"), "still");
     let mut scene = scene.at(115);
-    scene.look();
+    scene.reconcile_once();
     assert_eq!(scene.marks(), FREE);
     assert_quiet(&scene);
-    scene.look();
+    scene.reconcile_once();
     assert_eq!((scene.memory.clone(), scene.plan().wake_at), (None, None), "nothing to remember, nothing to wait for");
 }
 
 #[test]
-fn what_flickers_is_not_told() {
+fn flapping_state_causes_no_writes() {
     let mut scene = Scene::busy_for(0);
     for second in 1..100 {
-        scene.say(if second % 14 == 0 { "Busy" } else { "Idle" });
+        scene.set_owner_phase(if second % 14 == 0 { "Busy" } else { "Idle" });
         scene = scene.at(second);
         assert_quiet(&scene);
-        scene.look();
+        scene.reconcile_once();
     }
     assert_eq!(scene.mark(&key(BUSY_SINCE)), Some("2026-11-30T14:00:00Z"));
 }
 
 #[test]
-fn starting_again_is_not_busy_and_is_debounced_too() {
-    let mut scene = Scene::busy_for(60).with(|scene| scene.say("Starting"));
-    scene.look();
+fn change_to_starting_is_debounced() {
+    let mut scene = Scene::busy_for(60).with(|scene| scene.set_owner_phase("Starting"));
+    scene.reconcile_once();
     assert_quiet(&scene.clone().at(14));
     let mut scene = scene.at(15);
-    scene.look();
+    scene.reconcile_once();
     assert_eq!(scene.marks(), FREE);
 }
 
 #[test]
-fn done_is_told_at_once() {
-    let mut scene = Scene::busy_for(60).with(|scene| scene.say("Done"));
-    scene.look();
+fn done_is_not_debounced() {
+    let mut scene = Scene::busy_for(60).with(|scene| scene.set_owner_phase("Done"));
+    scene.reconcile_once();
     assert_eq!(scene.marks(), FREE);
     assert_quiet(&scene);
 }
 
 #[test]
-fn the_next_job_is_told_with_its_own_beginning() {
-    let mut scene = Scene::busy_for(0).with(|scene| scene.say("Idle"));
-    scene.look();
+fn next_job_gets_new_busy_since() {
+    let mut scene = Scene::busy_for(0).with(|scene| scene.set_owner_phase("Idle"));
+    scene.reconcile_once();
     let mut scene = scene.at(15);
     scene.settle();
-    scene.say("Busy");
+    scene.set_owner_phase("Busy");
     let mut scene = scene.at(40);
     scene.settle();
     assert_eq!(scene.marks(), busy("2026-11-30T14:00:40Z"));
 }
 
 #[test]
-fn a_restart_in_the_middle_of_a_debounce_only_prolongs_it() {
-    let mut scene = Scene::busy_for(60).with(|scene| scene.say("Idle"));
-    scene.look();
+fn restart_during_debounce_only_extends_it() {
+    let mut scene = Scene::busy_for(60).with(|scene| scene.set_owner_phase("Idle"));
+    scene.reconcile_once();
     let mut scene = scene.at(14).with(|scene| scene.memory = None);
     assert_quiet(&scene);
-    scene.look();
+    scene.reconcile_once();
     let mut scene = scene.at(28);
     assert_quiet(&scene);
-    scene.look();
+    scene.reconcile_once();
     let mut scene = scene.at(29);
-    scene.look();
+    scene.reconcile_once();
     assert_eq!(scene.marks(), FREE);
 }
 
 #[test]
-fn a_restart_at_rest_writes_nothing() {
+fn restart_in_steady_state_writes_nothing() {
     for phase in ["Idle", "Starting", "Busy", "Done"] {
-        let mut scene = Scene::of(phase);
+        let mut scene = Scene::new(phase);
         scene.settle();
         for second in [0, 1, 3600, 20_000] {
             assert_quiet(&scene.clone().at(second).with(|scene| scene.memory = None));
@@ -192,75 +192,75 @@ fn a_restart_at_rest_writes_nothing() {
 
 /// Memory applies only to the pod with the same UID.
 #[test]
-fn a_pod_recreated_under_the_same_name_starts_afresh() {
-    let mut scene = Scene::busy_for(60).with(|scene| scene.say("Idle"));
-    scene.look();
+fn recreated_pod_does_not_inherit_memory() {
+    let mut scene = Scene::busy_for(60).with(|scene| scene.set_owner_phase("Idle"));
+    scene.reconcile_once();
     let memory = scene.memory.clone().expect("a debounce");
     // The new pod has hints from a copied template, and has been idle for less than the debounce.
     let mut next = Scene::busy_for(5).with(|scene| {
         scene.pod.uid = "pod-2".into();
-        scene.say("Idle");
+        scene.set_owner_phase("Idle");
         scene.memory = Some(memory);
     });
     next = next.at(15);
     assert_quiet(&next);
-    next.look();
+    next.reconcile_once();
     assert_eq!(next.memory.as_ref().map(|memory| &*memory.uid), Some("pod-2"));
     assert_quiet(&next.clone().at(29));
     let mut next = next.at(30);
-    next.look();
+    next.reconcile_once();
     assert_eq!(next.marks(), FREE);
 }
 
 /// A pod restored from a backup has the annotations of the original pod.
 #[test]
-fn what_was_busy_before_the_pod_was_created_was_another_pod() {
+fn busy_since_before_pod_creation_is_ignored() {
     let mut scene = Scene::busy_for(8 * 3600).with(|scene| scene.pod.created = after(-10));
-    scene.look();
+    scene.reconcile_once();
     assert_eq!(scene.marks(), busy("2026-11-30T14:00:00Z"), "busy since now, and not for too long");
     assert_quiet(&scene);
     // The webhook's clock can be slightly behind the API server's.
     let mut scene = Scene::busy_for(60).with(|scene| scene.pod.created = after(0));
-    scene.look();
+    scene.reconcile_once();
     assert_eq!(scene.mark(&key(BUSY_SINCE)), Some("2026-11-30T13:59:00Z"));
     // If it is far behind, there is one write rather than one per reconcile.
-    let mut scene = Scene::of("Busy").with(|scene| scene.pod.created = after(600));
+    let mut scene = Scene::new("Busy").with(|scene| scene.pod.created = after(600));
     scene.settle();
     for second in 1..20 {
         scene = scene.at(second);
         assert_quiet(&scene);
-        scene.look();
+        scene.reconcile_once();
     }
 }
 
 #[test]
-fn what_ends_anyway_is_left_alone() {
-    let stale = |bend: fn(&mut Scene)| Scene::busy_for(60).with(|scene| scene.say("Done")).with(bend);
-    assert_eq!(in_words(&stale(|_| ()).plan()), [["w: patch"]]);
+fn terminating_finished_and_mirror_pods_are_skipped() {
+    let stale = |bend: fn(&mut Scene)| Scene::busy_for(60).with(|scene| scene.set_owner_phase("Done")).with(bend);
+    assert_eq!(format_plan(&stale(|_| ()).plan()), [["w: patch"]]);
     for (name, scene) in [
         ("terminating", stale(|scene| scene.pod.terminating = true)),
-        ("finished without hints", Scene::of("Busy").with(|scene| scene.pod.phase = PodPhase::Succeeded)),
+        ("finished without hints", Scene::new("Busy").with(|scene| scene.pod.phase = PodPhase::Succeeded)),
         ("a static pod's mirror", stale(|scene| scene.pod.mirror = true)),
     ] {
-        assert_eq!(in_words(&scene.plan()), Vec::<Vec<String>>::new(), "{name}");
+        assert_eq!(format_plan(&scene.plan()), Vec::<Vec<String>>::new(), "{name}");
     }
     // An unbound pod in phase Pending or Unknown is not skipped.
     for phase in [PodPhase::Pending, PodPhase::Unknown] {
-        let scene = Scene::of("Busy").with(|scene| (scene.pod.phase, scene.pod.node) = (phase, None));
-        assert_eq!(in_words(&scene.plan()), [["w: patch"]]);
+        let scene = Scene::new("Busy").with(|scene| (scene.pod.phase, scene.pod.node) = (phase, None));
+        assert_eq!(format_plan(&scene.plan()), [["w: patch"]]);
     }
 }
 
 #[test]
-fn busy_for_too_long_counts_as_idle_with_one_word() {
+fn overdue_pod_is_marked_idle_with_one_event() {
     let six_hours = 6 * 3600;
     let scene = Scene::busy_for(six_hours - 1);
     assert_quiet(&scene);
     assert_eq!(wakes_in(&scene, &scene.plan()), Some(1));
 
     let mut scene = scene.at(1);
-    let plan = scene.look();
-    assert_eq!(in_words(&plan), [["w: patch", "warning: BusyTooLong"]]);
+    let plan = scene.reconcile_once();
+    assert_eq!(format_plan(&plan), [["w: patch", "warning: BusyTooLong"]]);
     let Some(Action::Event(event)) = plan.sequences[0].last() else { panic!("{plan:?}") };
     assert_eq!(
         event.note,
@@ -276,53 +276,53 @@ fn busy_for_too_long_counts_as_idle_with_one_word() {
         assert_quiet(&scene.clone().at(second).with(|scene| scene.memory = None));
     }
     // Removed hints are restored without another Event.
-    scene.somebody(&key(SAFE_TO_EVICT), None);
-    assert_eq!(in_words(&scene.plan()), [["w: patch"]]);
+    scene.external_write(&key(SAFE_TO_EVICT), None);
+    assert_eq!(format_plan(&scene.plan()), [["w: patch"]]);
     scene.settle();
-    scene.somebody(&key(BUSY_SINCE), None);
-    assert_eq!(in_words(&scene.plan()), [["w: patch"]]);
+    scene.external_write(&key(BUSY_SINCE), None);
+    assert_eq!(format_plan(&scene.plan()), [["w: patch"]]);
     scene.settle();
     assert_eq!(scene.marks(), overdue);
 
     // The next job is protected again.
-    scene.say("Idle");
-    scene.look();
+    scene.set_owner_phase("Idle");
+    scene.reconcile_once();
     let mut scene = scene.at(16);
     scene.settle();
-    scene.say("Busy");
+    scene.set_owner_phase("Busy");
     scene.settle();
     assert_eq!(scene.marks(), busy("2026-11-30T14:00:16Z"));
 }
 
 #[test]
-fn it_is_told_that_a_pod_is_busy_for_too_long_also_when_a_hint_is_stripped_at_that_moment() {
-    let scene = Scene::busy_for(6 * 3600).with(|scene| scene.somebody(&key(SAFE_TO_EVICT), None));
-    assert_eq!(in_words(&scene.plan()), [["w: patch", "warning: BusyTooLong"]]);
+fn overdue_event_survives_concurrent_hint_removal() {
+    let scene = Scene::busy_for(6 * 3600).with(|scene| scene.external_write(&key(SAFE_TO_EVICT), None));
+    assert_eq!(format_plan(&scene.plan()), [["w: patch", "warning: BusyTooLong"]]);
 }
 
 /// With a matching record the value looks like Belay's, but Belay cannot have observed a future time.
 #[test]
-fn a_beginning_in_the_future_is_put_right() {
-    let mut scene = Scene::of("Busy").with(|scene| {
+fn future_busy_since_is_corrected() {
+    let mut scene = Scene::new("Busy").with(|scene| {
         scene.pod.marks.insert(key(BUSY_SINCE), "2030-01-01T00:00:00Z".into());
         scene.pod.managed = Some(r#"{"belay.dev/busy-since":"2030-01-01T00:00:00Z"}"#.into());
     });
     scene.settle();
     assert_eq!(scene.mark(&key(BUSY_SINCE)), Some("2026-11-30T14:00:00Z"));
-    assert_eq!(in_words(&scene.at(6 * 3600).look()), [["w: patch", "warning: BusyTooLong"]]);
+    assert_eq!(format_plan(&scene.at(6 * 3600).reconcile_once()), [["w: patch", "warning: BusyTooLong"]]);
 }
 
 /// Another client owns busy-since, so only the process's memory has the start time.
 #[test]
-fn a_pod_is_busy_for_too_long_also_where_its_beginning_cannot_be_noted() {
-    let mut scene = Scene::of("Busy").with(|scene| scene.somebody(&key(BUSY_SINCE), Some("yesterday")));
+fn max_busy_applies_with_foreign_busy_since() {
+    let mut scene = Scene::new("Busy").with(|scene| scene.external_write(&key(BUSY_SINCE), Some("yesterday")));
     scene.settle();
     let mut scene = scene.at(6 * 3600 - 1);
     assert_quiet(&scene);
-    scene.look();
+    scene.reconcile_once();
     let mut scene = scene.at(6 * 3600);
-    let plan = scene.look();
-    assert_eq!(in_words(&plan), [["w: patch", "warning: BusyTooLong"]]);
+    let plan = scene.reconcile_once();
+    assert_eq!(format_plan(&plan), [["w: patch", "warning: BusyTooLong"]]);
     assert_eq!(scene.marks(), ["belay.dev/busy-since=yesterday", FREE[0]]);
     let scene = scene.at(6 * 3600 + 1);
     assert_quiet(&scene);
@@ -331,40 +331,40 @@ fn a_pod_is_busy_for_too_long_also_where_its_beginning_cannot_be_noted() {
 #[test]
 fn on_completion_follows_after_a_minute_and_ends_with_the_job() {
     let on_completion = "on-completion";
-    let mut scene = Scene::of("Busy").with(|scene| scene.rule.hints.cluster_autoscaler = AutoscalerHint::OnCompletion);
-    let plan = scene.look();
+    let mut scene = Scene::new("Busy").with(|scene| scene.rule.hints.cluster_autoscaler = AutoscalerHint::OnCompletion);
+    let plan = scene.reconcile_once();
     assert_eq!(scene.mark(&key(SAFE_TO_EVICT)), Some("false"));
     assert_eq!(wakes_in(&scene, &plan), Some(60));
     let mut scene = scene.at(59);
     assert_quiet(&scene);
     assert_eq!(wakes_in(&scene, &scene.plan()), Some(1));
-    scene.look();
+    scene.reconcile_once();
     let mut scene = scene.at(60);
-    let plan = scene.look();
-    assert_eq!(in_words(&plan), [["w: patch"]]);
+    let plan = scene.reconcile_once();
+    assert_eq!(format_plan(&plan), [["w: patch"]]);
     assert_eq!(scene.mark(&key(SAFE_TO_EVICT)), Some(on_completion));
     assert_eq!(wakes_in(&scene, &scene.plan()), Some(6 * 3600 - 60), "for maxBusy");
     assert_quiet(&scene);
     // The value survives a debounce and does not revert to "false" afterwards.
-    scene.say("Idle");
-    scene.look();
-    scene.say("Busy");
+    scene.set_owner_phase("Idle");
+    scene.reconcile_once();
+    scene.set_owner_phase("Busy");
     scene = scene.at(70);
     assert_quiet(&scene);
     let mut later = scene.clone().at(1000);
     later.settle();
     assert_eq!(later.mark(&key(SAFE_TO_EVICT)), Some(on_completion));
-    scene.say("Idle");
-    scene.look();
+    scene.set_owner_phase("Idle");
+    scene.reconcile_once();
     let mut scene = scene.at(85);
-    scene.look();
+    scene.reconcile_once();
     assert_eq!(scene.mark(&key(SAFE_TO_EVICT)), Some("true"));
 }
 
 #[test]
-fn what_is_unknown_is_told_as_the_rule_says() {
+fn hints_for_unknown_state_follow_on_unknown() {
     let unknown = |on_unknown| {
-        Scene::of("Busy").with(|scene| {
+        Scene::new("Busy").with(|scene| {
             scene.owner = None;
             scene.rule.on_unknown = on_unknown;
         })
@@ -378,10 +378,10 @@ fn what_is_unknown_is_told_as_the_rule_says() {
 }
 
 #[test]
-fn the_state_is_looked_at_again_when_it_changes_by_itself() {
+fn requeues_for_timed_state_change() {
     let scene = Scene::settled("Idle").with(|scene| scene.rule.startup_grace = SignedDuration::from_secs(3700));
     assert_eq!(wakes_in(&scene, &scene.plan()), Some(100));
     assert_quiet(&scene);
-    let young = Scene::of("Idle").with(|scene| (scene.owner, scene.pod.created) = (None, after(-10)));
+    let young = Scene::new("Idle").with(|scene| (scene.owner, scene.pod.created) = (None, after(-10)));
     assert_eq!(wakes_in(&young, &young.plan()), Some(20));
 }

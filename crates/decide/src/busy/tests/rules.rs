@@ -6,7 +6,7 @@ use crate::busy::testing::{preset_rules, rule_of, runner_kind, worker_rule};
 use crate::busy::{OnIdle, OwnerRule, Rule, RuleError, RuleSpec, State};
 use crate::view::GroupKind;
 
-fn bent(bend: impl FnOnce(&mut RuleSpec)) -> RuleSpec {
+fn modified_rule(bend: impl FnOnce(&mut RuleSpec)) -> RuleSpec {
     let mut spec = worker_rule();
     bend(&mut spec);
     spec
@@ -17,11 +17,12 @@ fn problem(spec: RuleSpec) -> String {
 }
 
 #[test]
-fn a_wrong_rule_is_named_with_the_key_and_what_to_do() {
+fn error_includes_rule_key_and_fix() {
     let span = |seconds: i64| SignedDuration::from_secs(seconds);
-    let name = |name: &'static str| bent(|spec| spec.name = name.into());
-    let label = |key: &'static str| bent(|spec| spec.linked_label = Some(key.into()));
-    let job_field = |field: &'static str| bent(|spec| spec.owner.as_mut().unwrap().job_fields = vec![field.into()]);
+    let name = |name: &'static str| modified_rule(|spec| spec.name = name.into());
+    let label = |key: &'static str| modified_rule(|spec| spec.linked_label = Some(key.into()));
+    let job_field =
+        |field: &'static str| modified_rule(|spec| spec.owner.as_mut().unwrap().job_fields = vec![field.into()]);
     let bad_name = |name: &str| {
         format!(
             "invalid rule name {name:?}: must consist of lowercase letters, digits and '-', start and end with a \
@@ -32,38 +33,33 @@ fn a_wrong_rule_is_named_with_the_key_and_what_to_do() {
         format!("rule worker: owner.jobFields entry {field:?} is not a valid field path, such as status.jobId")
     };
     let bad_label = |key: &str| format!("rule worker: linkedPods.labelKey {key:?} is not a valid label key");
+    let bad_max_busy = || "rule worker: maxBusy must be greater than 0s and at most 120h".to_owned();
     let long = "x".repeat(41);
     let table = [
-        (bent(|_| ()), "accepted".to_owned()),
+        (modified_rule(|_| ()), "accepted".to_owned()),
         (name("a"), "accepted".to_owned()),
         (name("0-runner-9"), "accepted".to_owned()),
-        (bent(|spec| spec.name = long[..40].into()), "accepted".to_owned()),
-        (bent(|spec| spec.name.clone_from(&long)), bad_name(&long)),
+        (modified_rule(|spec| spec.name = long[..40].into()), "accepted".to_owned()),
+        (modified_rule(|spec| spec.name.clone_from(&long)), bad_name(&long)),
         (name(""), bad_name("")),
         (name("Runner"), bad_name("Runner")),
         (name("a.b"), bad_name("a.b")),
         (name("-a"), bad_name("-a")),
         (name("a-"), bad_name("a-")),
         (name("\u{e4}"), bad_name("\u{e4}")),
-        (bent(|spec| spec.states.clear()), "rule worker: states must have 1 to 16 entries, but has 0".to_owned()),
-        (bent(|spec| spec.states = vec![(State::Busy, "true".into()); 16]), "accepted".to_owned()),
         (
-            bent(|spec| spec.states = vec![(State::Busy, "true".into()); 17]),
+            modified_rule(|spec| spec.states.clear()),
+            "rule worker: states must have 1 to 16 entries, but has 0".to_owned(),
+        ),
+        (modified_rule(|spec| spec.states = vec![(State::Busy, "true".into()); 16]), "accepted".to_owned()),
+        (
+            modified_rule(|spec| spec.states = vec![(State::Busy, "true".into()); 17]),
             "rule worker: states must have 1 to 16 entries, but has 17".to_owned(),
         ),
-        (
-            bent(|spec| spec.max_busy = span(0)),
-            "rule worker: maxBusy must be greater than 0s and at most 120h".to_owned(),
-        ),
-        (
-            bent(|spec| spec.max_busy = span(-1)),
-            "rule worker: maxBusy must be greater than 0s and at most 120h".to_owned(),
-        ),
-        (bent(|spec| spec.max_busy = span(120 * 3600)), "accepted".to_owned()),
-        (
-            bent(|spec| spec.max_busy = span(120 * 3600 + 1)),
-            "rule worker: maxBusy must be greater than 0s and at most 120h".to_owned(),
-        ),
+        (modified_rule(|spec| spec.max_busy = span(0)), bad_max_busy()),
+        (modified_rule(|spec| spec.max_busy = span(-1)), bad_max_busy()),
+        (modified_rule(|spec| spec.max_busy = span(120 * 3600)), "accepted".to_owned()),
+        (modified_rule(|spec| spec.max_busy = span(120 * 3600 + 1)), bad_max_busy()),
         (label("runner-pod"), "accepted".to_owned()),
         (label("example.com/runner_pod.1"), "accepted".to_owned()),
         (label(""), bad_label("")),
@@ -81,33 +77,39 @@ fn a_wrong_rule_is_named_with_the_key_and_what_to_do() {
         (job_field(".status"), bad_field(".status")),
         (job_field("status..jobId"), bad_field("status..jobId")),
         (
-            bent(|spec| spec.owner.as_mut().unwrap().kind = GroupKind::new("ci.example", "")),
+            modified_rule(|spec| spec.owner.as_mut().unwrap().kind = GroupKind::new("ci.example", "")),
             "rule worker: owner.kind must not be empty".to_owned(),
         ),
         (
-            bent(|spec| spec.owner.as_mut().unwrap().through = Some(GroupKind::new("apps", ""))),
+            modified_rule(|spec| spec.owner.as_mut().unwrap().through = Some(GroupKind::new("apps", ""))),
             "rule worker: owner.through.kind must not be empty".to_owned(),
         ),
         // The core group has no name.
-        (bent(|spec| spec.owner.as_mut().unwrap().kind = GroupKind::new("", "ReplicationController")), "accepted".to_owned()),
         (
-            bent(|spec| spec.states.push((State::Busy, "owner.x = 1".into()))),
+            modified_rule(|spec| spec.owner.as_mut().unwrap().kind = GroupKind::new("", "ReplicationController")),
+            "accepted".to_owned(),
+        ),
+        (
+            modified_rule(|spec| spec.states.push((State::Busy, "owner.x = 1".into()))),
             "rule worker: states[3] (Busy): line 1, column 9: token recognition error at: '= '".to_owned(),
         ),
         (
-            bent(|spec| spec.states.push((State::Idle, "pod.x &&\n  onwer.x".into()))),
+            modified_rule(|spec| spec.states.push((State::Idle, "pod.x &&\n  onwer.x".into()))),
             "rule worker: states[3] (Idle): line 2, column 3: unknown variable onwer; available variables: pod, \
-             owner, linked, now".to_owned(),
+             owner, linked, now"
+                .to_owned(),
         ),
         (
-            bent(|spec| spec.linked_label = None),
+            modified_rule(|spec| spec.linked_label = None),
             "rule worker: states[1] (Busy): line 1, column 1: unknown variable linked; available variables: pod, \
-             owner, now".to_owned(),
+             owner, now"
+                .to_owned(),
         ),
         (
-            bent(|spec| spec.owner = None),
+            modified_rule(|spec| spec.owner = None),
             "rule worker: states[0] (Done): line 1, column 1: unknown variable owner; available variables: pod, \
-             linked, now".to_owned(),
+             linked, now"
+                .to_owned(),
         ),
     ];
     for (spec, expected) in table {
@@ -116,7 +118,7 @@ fn a_wrong_rule_is_named_with_the_key_and_what_to_do() {
 }
 
 #[test]
-fn only_an_owner_that_is_the_pods_own_can_be_deleted_instead() {
+fn delete_owner_requires_direct_owner() {
     let deletes = |owner: Option<OwnerRule>| RuleSpec {
         owner,
         on_idle: OnIdle::DeleteOwner,
@@ -138,9 +140,9 @@ fn only_an_owner_that_is_the_pods_own_can_be_deleted_instead() {
 }
 
 #[test]
-fn two_rules_of_one_name_are_refused() {
+fn duplicate_rule_names_are_rejected() {
     let rules = |names: &[&str]| {
-        let specs = names.iter().map(|name| bent(|spec| spec.name = (*name).into())).collect();
+        let specs = names.iter().map(|name| modified_rule(|spec| spec.name = (*name).into())).collect();
         Rule::compile_all(specs).map(|rules| rules.into_iter().map(|rule| rule.spec.name).collect::<Vec<_>>())
     };
     assert_eq!(rules(&[]), Ok(Vec::new()));
@@ -168,12 +170,12 @@ fn the_presets_can_be_used_together() {
 }
 
 #[test]
-fn a_rule_says_where_to_look_and_how_often() {
+fn rule_reports_owner_kinds_and_use_of_time() {
     let rule = |spec| Rule::compile(spec).unwrap();
     let kind = runner_kind();
     assert_eq!(rule(worker_rule()).owner_kinds().next(), Some(&kind));
     let through = GroupKind::new("apps", "StatefulSet");
-    let far = bent(|spec| spec.owner.as_mut().unwrap().through = Some(through.clone()));
+    let far = modified_rule(|spec| spec.owner.as_mut().unwrap().through = Some(through.clone()));
     assert_eq!(rule(far).owner_kinds().next(), Some(&through));
     let alone = rule(rule_of(&[(State::Busy, "true")]));
     assert_eq!((alone.owner_kinds().next(), alone.reads_time()), (None, false));

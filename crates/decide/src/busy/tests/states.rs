@@ -13,13 +13,13 @@ fn span(seconds: i64) -> SignedDuration {
 }
 
 /// Returns the state, its reason, and the seconds until it can change.
-fn told(scene: &Scene) -> (State, StateReason, Option<i64>) {
-    let Verdict { state, because, changes_at } = scene.evaluate_state();
+fn evaluated(scene: &Scene) -> (State, StateReason, Option<i64>) {
+    let Verdict { state, reason: because, changes_at } = scene.evaluate_state();
     (state, because, changes_at.map(|at| at.duration_since(scene.now).as_secs()))
 }
 
 #[test]
-fn the_first_true_expression_counts_and_none_is_idle() {
+fn first_true_expression_wins_and_default_is_idle() {
     for (phase, expected) in [
         ("Done", (State::Done, StateReason::Expression(0), None)),
         ("Busy", (State::Busy, StateReason::Expression(1), None)),
@@ -27,53 +27,53 @@ fn the_first_true_expression_counts_and_none_is_idle() {
         ("Idle", (State::Idle, StateReason::NoneTrue, None)),
         ("anything", (State::Idle, StateReason::NoneTrue, None)),
     ] {
-        assert_eq!(told(&Scene::of(phase)), expected, "{phase}");
+        assert_eq!(evaluated(&Scene::new(phase)), expected, "{phase}");
     }
     let both = [(State::Busy, "true"), (State::Done, "true")];
-    assert_eq!(told(&alone(&both)), (State::Busy, StateReason::Expression(0), None));
+    assert_eq!(evaluated(&without_owner(&both)), (State::Busy, StateReason::Expression(0), None));
     assert_eq!(
-        told(&alone(&[(State::Idle, "true"), (State::Busy, "true")])),
+        evaluated(&without_owner(&[(State::Idle, "true"), (State::Busy, "true")])),
         (State::Idle, StateReason::Expression(0), None)
     );
     // Expressions after the first true one are not evaluated.
-    assert_eq!(told(&alone(&[(State::Busy, "true"), (State::Done, "pod.absent")])).0, State::Busy);
+    assert_eq!(evaluated(&without_owner(&[(State::Busy, "true"), (State::Done, "pod.absent")])).0, State::Busy);
 }
 
 /// Returns a scene whose rule has no owner.
-fn alone(states: &[(State, &str)]) -> Scene {
-    Scene { rule: rule_of(states), owner: None, ..Scene::of("") }
+fn without_owner(states: &[(State, &str)]) -> Scene {
+    Scene { rule: rule_of(states), owner: None, ..Scene::new("") }
 }
 
 #[test]
-fn linked_pods_count_though_the_owner_knows_nothing() {
-    let linked = |phase: &str| Scene::of(phase).with(|scene| scene.linked = vec![json!({})]);
-    assert_eq!(told(&linked("Idle")).0, State::Busy);
-    assert_eq!(told(&linked("Done")).0, State::Done, "the earlier expression wins");
+fn linked_pod_makes_pod_busy_despite_idle_owner() {
+    let linked = |phase: &str| Scene::new(phase).with(|scene| scene.linked = vec![json!({})]);
+    assert_eq!(evaluated(&linked("Idle")).0, State::Busy);
+    assert_eq!(evaluated(&linked("Done")).0, State::Done, "the earlier expression wins");
 }
 
 #[test]
-fn a_pod_that_has_ended_is_done_whatever_its_owner_says() {
+fn finished_pod_is_done_regardless_of_owner() {
     for phase in [PodPhase::Succeeded, PodPhase::Failed] {
         for owner in ["Busy", "Idle"] {
-            let scene = Scene::of(owner).with(|scene| scene.pod.phase = phase);
-            assert_eq!(told(&scene), (State::Done, StateReason::PodFinished, None), "{owner} {phase:?}");
+            let scene = Scene::new(owner).with(|scene| scene.pod.phase = phase);
+            assert_eq!(evaluated(&scene), (State::Done, StateReason::PodFinished, None), "{owner} {phase:?}");
         }
-        let missing = Scene::of("Busy").with(|scene| (scene.pod.phase, scene.owner) = (phase, None));
-        assert_eq!(told(&missing).0, State::Done);
+        let missing = Scene::new("Busy").with(|scene| (scene.pod.phase, scene.owner) = (phase, None));
+        assert_eq!(evaluated(&missing).0, State::Done);
     }
 }
 
 #[test]
-fn what_cannot_be_known_is_as_the_rule_says() {
-    let broken = |bend: fn(&mut Scene)| Scene::of("Busy").with(bend);
+fn unknown_state_follows_on_unknown() {
+    let broken = |bend: fn(&mut Scene)| Scene::new("Busy").with(bend);
     let no_status = broken(|scene| scene.owner.as_mut().unwrap().object = json!({}));
     let missing = broken(|scene| scene.owner = None);
     for (on_unknown, state) in [(OnUnknown::Busy, State::Busy), (OnUnknown::Idle, State::Idle)] {
         for (scene, because) in [(&no_status, "states[0]: no such key: status"), (&missing, "missing")] {
             let scene = scene.clone().with(|scene| scene.rule.on_unknown = on_unknown);
             let verdict = scene.evaluate_state();
-            assert_eq!((verdict.state, verdict.because.is_unknown()), (state, true), "{on_unknown:?} {because}");
-            let told = match verdict.because {
+            assert_eq!((verdict.state, verdict.reason.is_unknown()), (state, true), "{on_unknown:?} {because}");
+            let told = match verdict.reason {
                 StateReason::OwnerMissing => "missing".to_owned(),
                 StateReason::Failed(index, error) => format!("states[{index}]: {error}"),
                 other => panic!("{other:?}"),
@@ -89,7 +89,7 @@ fn what_cannot_be_known_is_as_the_rule_says() {
 }
 
 #[test]
-fn an_owner_that_is_not_seen_yet_is_waited_for_and_then_it_is_missing() {
+fn unobserved_owner_is_missing_after_grace() {
     for (age, expected) in [
         (0, (State::Starting, StateReason::OwnerNotSeenYet, Some(30))),
         (29, (State::Starting, StateReason::OwnerNotSeenYet, Some(1))),
@@ -98,18 +98,18 @@ fn an_owner_that_is_not_seen_yet_is_waited_for_and_then_it_is_missing() {
         // A clock that is behind that of the API server.
         (-5, (State::Starting, StateReason::OwnerNotSeenYet, Some(35))),
     ] {
-        let scene = Scene::of("Busy").with(|scene| {
+        let scene = Scene::new("Busy").with(|scene| {
             scene.owner = None;
             scene.pod.created = after(-age);
         });
-        assert_eq!(told(&scene), expected, "{age} s old");
+        assert_eq!(evaluated(&scene), expected, "{age} s old");
     }
 }
 
 #[test]
-fn an_idle_pod_counts_as_starting_until_it_has_been_ready_for_the_grace() {
+fn idle_pod_is_starting_during_startup_grace() {
     let scene = |created: i64, ready: Option<i64>| {
-        Scene::of("Idle").with(|scene| {
+        Scene::new("Idle").with(|scene| {
             scene.rule.startup_grace = span(90);
             scene.pod.created = after(-created);
             scene.pod.ready_since = ready.map(|ready| after(-ready));
@@ -125,24 +125,24 @@ fn an_idle_pod_counts_as_starting_until_it_has_been_ready_for_the_grace() {
         (90, None, (State::Idle, StateReason::NoneTrue, None)),
         (3600, None, (State::Idle, StateReason::NoneTrue, None)),
     ] {
-        assert_eq!(told(&scene(created, ready)), expected, "created {created} s ago, ready for {ready:?} s");
+        assert_eq!(evaluated(&scene(created, ready)), expected, "created {created} s ago, ready for {ready:?} s");
     }
     // The grace applies only to idle pods.
     for (phase, state) in [("Busy", State::Busy), ("Done", State::Done), ("Starting", State::Starting)] {
-        let scene = scene(10, Some(0)).with(|scene| scene.say(phase));
+        let scene = scene(10, Some(0)).with(|scene| scene.set_owner_phase(phase));
         assert_eq!(scene.evaluate_state().state, state);
-        assert_ne!(scene.evaluate_state().because, StateReason::StartupGrace);
+        assert_ne!(scene.evaluate_state().reason, StateReason::StartupGrace);
     }
     // It also applies if an expression makes the pod idle.
-    let named = alone(&[(State::Idle, "true")]).with(|scene| {
+    let named = without_owner(&[(State::Idle, "true")]).with(|scene| {
         scene.rule.startup_grace = span(7200);
     });
-    assert_eq!(told(&named), (State::Starting, StateReason::StartupGrace, Some(3600)));
+    assert_eq!(evaluated(&named), (State::Starting, StateReason::StartupGrace, Some(3600)));
 }
 
 #[test]
-fn a_rule_that_reads_the_time_is_read_again() {
-    let timed = |states: &[(State, &str)]| alone(states).evaluate_state().changes_at;
+fn rule_that_reads_now_is_reevaluated() {
+    let timed = |states: &[(State, &str)]| without_owner(states).evaluate_state().changes_at;
     assert_eq!(timed(&[(State::Busy, "now < timestamp('2026-11-30T15:00:00Z')")]), Some(after(30)));
     assert_eq!(
         timed(&[(State::Busy, "pod.absent"), (State::Done, "now == now")]),
@@ -152,21 +152,21 @@ fn a_rule_that_reads_the_time_is_read_again() {
     assert_eq!(timed(&[(State::Busy, "false"), (State::Done, "now != now")]), Some(after(30)));
     assert_eq!(timed(&[(State::Busy, "false")]), None);
     // The earlier of the two times is used.
-    let grace = alone(&[(State::Busy, "now != now")]).with(|scene| scene.rule.startup_grace = span(3610));
-    assert_eq!(told(&grace), (State::Starting, StateReason::StartupGrace, Some(10)));
+    let grace = without_owner(&[(State::Busy, "now != now")]).with(|scene| scene.rule.startup_grace = span(3610));
+    assert_eq!(evaluated(&grace), (State::Starting, StateReason::StartupGrace, Some(10)));
     let grace = grace.with(|scene| scene.rule.startup_grace = span(7200));
-    assert_eq!(told(&grace), (State::Starting, StateReason::StartupGrace, Some(30)));
+    assert_eq!(evaluated(&grace), (State::Starting, StateReason::StartupGrace, Some(30)));
 }
 
 /// The runner's pod was recreated, and the status still describes the previous pod's job.
 #[test]
-fn a_job_that_was_written_before_the_pod_was_created_is_that_of_another_pod() {
+fn job_written_before_pod_creation_is_ignored() {
     let rule = || RuleSpec {
         states: vec![(State::Busy, "has(owner.status.job) && owner.status.job != ''".into())],
         ..crate::busy::testing::worker_rule()
     };
     let scene = |created_millis: i64, written: Option<i64>| {
-        Scene::of("").with(|scene| {
+        Scene::new("").with(|scene| {
             scene.rule = rule();
             let owner = scene.owner.as_mut().unwrap();
             owner.object = json!({"status": {"job": "7", "phase": "Running"}});
@@ -189,11 +189,11 @@ fn a_job_that_was_written_before_the_pod_was_created_is_that_of_another_pod() {
 }
 
 #[test]
-fn a_stale_job_takes_away_only_the_fields_that_speak_of_it() {
+fn stale_job_removes_only_job_fields() {
     let fields = ["status.a", "status.deep.b", "c", "status.absent.d"];
     let object = json!({"status": {"a": 1, "deep": {"b": 2, "kept": 3}, "kept": 4}, "c": 5, "kept": 6});
     let judged = |text: &str, stale: &[&str]| {
-        let scene = Scene::of("").with(|scene| {
+        let scene = Scene::new("").with(|scene| {
             scene.rule.states = vec![(State::Busy, text.into())];
             let rule = scene.rule.owner.as_mut().unwrap();
             rule.job_fields = fields.iter().map(|field| (*field).to_owned()).collect();
@@ -212,14 +212,14 @@ fn a_stale_job_takes_away_only_the_fields_that_speak_of_it() {
 
 /// Covers the lifecycle of an Actions Runner Controller runner, with both old and new status fields.
 #[test]
-fn a_runner_that_was_made_for_a_job_is_spared_until_the_job_shows() {
+fn new_runner_is_starting_until_its_job_appears() {
     let status = |fields: Json| {
         let mut status = json!({"phase": "Running", "ready": true});
         status.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
         json!({"metadata": {"name": "r"}, "status": status})
     };
     let runner = |object: Json, ready: i64| {
-        let scene = Scene::of("").with(|scene| {
+        let scene = Scene::new("").with(|scene| {
             scene.rule = preset_rule("arc-runner");
             scene.pod.ready_since = Some(after(-ready));
             scene.owner.as_mut().unwrap().object = object;

@@ -12,7 +12,7 @@ pub(super) const SOURCES: [&str; 2] = ["n1", "n2"];
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     None,
-    ApiServerAway,
+    ApiServerUnavailable,
     NeverLaunched,
     NeverInitialized,
     NoCapacity,
@@ -24,7 +24,7 @@ pub(super) enum Fault {
     TaintRemoved,
     AnnotatedAndNeverInitialized,
     DeletionRefused,
-    SourceSucceeded,
+    SourceRecreated,
 }
 
 pub(super) struct World {
@@ -36,11 +36,11 @@ pub(super) struct World {
     fault: Fault,
     /// The fault is injected after this many writes.
     fault_after: usize,
-    has_struck: bool,
+    fault_injected: bool,
     /// The leader crashes after this many writes.
     death_after: usize,
     refusal: Option<String>,
-    away_until: i64,
+    unavailable_until: i64,
     second: i64,
 }
 
@@ -76,10 +76,10 @@ impl World {
             created: 0,
             fault,
             fault_after,
-            has_struck: false,
+            fault_injected: false,
             death_after,
             refusal: None,
-            away_until: 0,
+            unavailable_until: 0,
             second: 0,
         };
         let source = |name: &str| Source { node: name.into(), node_claim: name.into(), uid: object(name).uid };
@@ -90,8 +90,8 @@ impl World {
             if second % 5 == 0 {
                 world.karpenter();
             }
-            if second >= world.away_until {
-                world.lead();
+            if second >= world.unavailable_until {
+                world.run_leader();
             }
         }
         world
@@ -102,7 +102,7 @@ impl World {
     }
 
     fn has(&self, fault: Fault) -> bool {
-        self.has_struck && self.fault == fault
+        self.fault_injected && self.fault == fault
     }
 
     fn verdict(&self, question: &ValidationRequest) -> ValidationResult {
@@ -117,10 +117,10 @@ impl World {
 
     pub(super) fn next(&self, verdict: Option<&ValidationResult>) -> Next {
         let (executes, refusal) = (!self.has(Fault::ModeChanged), self.refusal.as_deref());
-        next(&Input { seen: &self.api, executes, refusal, verdict, now: self.now() })
+        next(&Input { observed: &self.api, executes, refusal, verdict, now: self.now() })
     }
 
-    fn lead(&mut self) {
+    fn run_leader(&mut self) {
         let next = match self.next(None) {
             Next::Validate(question) => self.next(Some(&self.verdict(&question))),
             other => other,
@@ -137,28 +137,28 @@ impl World {
                 self.events.push(event.reason);
                 continue;
             }
-            if self.second < self.away_until || !self.write(action) {
+            if self.second < self.unavailable_until || !self.write(action) {
                 return;
             }
             self.writes += 1;
             if self.writes == self.fault_after {
-                self.strike();
+                self.inject_fault();
             }
             if self.writes == self.death_after {
-                self.away_until = self.away_until.max(self.second + 20);
+                self.unavailable_until = self.unavailable_until.max(self.second + 20);
                 return;
             }
         }
     }
 
-    fn strike(&mut self) {
-        self.has_struck = true;
+    fn inject_fault(&mut self) {
+        self.fault_injected = true;
         match self.fault {
-            Fault::ApiServerAway => self.away_until = self.second + 400,
+            Fault::ApiServerUnavailable => self.unavailable_until = self.second + 400,
             Fault::PlanDeleted => (self.api.plan, self.api.execution) = (None, None),
             Fault::TaintRemoved => self.node("n1", |node| node.is_tainted = false),
             Fault::AnnotatedAndNeverInitialized => self.node("n2", |node| node.do_not_disrupt = true),
-            Fault::SourceSucceeded => {
+            Fault::SourceRecreated => {
                 if let Some(claim) = self.api.claims.iter_mut().find(|claim| claim.object.name == "n2") {
                     claim.object.uid = "successor".into();
                 }

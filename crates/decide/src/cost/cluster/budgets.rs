@@ -36,7 +36,7 @@ pub struct Budget {
 
 impl Budget {
     /// Compares only the fields that affect ranking.
-    fn is_like(&self, other: &Self) -> bool {
+    fn is_equivalent(&self, other: &Self) -> bool {
         let key = |budget: &Self| (budget.created, budget.exhausted_since, budget.lets_unready_go);
         self.selector == other.selector && key(self) == key(other)
     }
@@ -59,7 +59,7 @@ impl Budgets {
     /// Inserts or updates a budget. Returns its old and new selectors, or none if nothing relevant changed.
     pub(super) fn insert(&mut self, budget: Budget) -> Vec<Selects> {
         let named = self.0.entry(budget.namespace.clone()).or_default();
-        if named.get(&budget.name).is_some_and(|before| before.is_like(&budget)) {
+        if named.get(&budget.name).is_some_and(|before| before.is_equivalent(&budget)) {
             return Vec::new();
         }
         let now = Arc::clone(&budget.selects);
@@ -85,7 +85,7 @@ impl Budgets {
     /// Returns since when PodDisruptionBudgets have blocked the pod's eviction, if they do.
     ///
     /// A pending or finished pod can always be evicted (`pkg/registry/core/pod/storage/eviction.go`).
-    pub(super) fn block(&self, known: &KnownPod) -> Option<Timestamp> {
+    pub(super) fn blocked_since(&self, known: &KnownPod) -> Option<Timestamp> {
         let pod = &known.pod;
         if !pod.is_active() || pod.phase == PodPhase::Pending {
             return None;
@@ -94,7 +94,7 @@ impl Budgets {
         let covering: Vec<&Budget> = named.values().filter(|budget| (budget.selects)(&known.labels)).collect();
         let allowance = |budget: &&Budget| BudgetStatus {
             is_exhausted: budget.exhausted_since.is_some(),
-            lets_unready_go: budget.lets_unready_go,
+            allows_unready_eviction: budget.lets_unready_go,
         };
         let since = match blocks(covering.iter().map(allowance), pod.is_ready())? {
             Blocked::Exhausted => covering.first()?.exhausted_since?,

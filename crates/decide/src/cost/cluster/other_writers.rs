@@ -14,20 +14,20 @@ use std::sync::Arc;
 use jiff::{SignedDuration, Timestamp};
 
 /// Writes to this many pods in one period indicate a controller, if they span several ReplicaSets or bursts.
-const PODS: usize = 3;
+const MIN_PODS: usize = 3;
 
 /// This many bursts indicate a controller. `kubectl annotate --selector` rewrites any number of pods, but only once,
 /// whereas Karpenter writes again a minute later.
-const MOMENTS: usize = 2;
+const MIN_BURSTS: usize = 2;
 
 /// Writes closer together than this belong to one burst. Even a throttled command writes many times per second.
-const PAUSE: SignedDuration = SignedDuration::from_secs(10);
+const BURST_GAP: SignedDuration = SignedDuration::from_secs(10);
 
 /// A command writes hundreds of pods in this time. The limit is needed because a controller can write continuously.
-const LONGEST_MOMENT: SignedDuration = SignedDuration::from_mins(1);
+const MAX_BURST_LENGTH: SignedDuration = SignedDuration::from_mins(1);
 
 /// Caps a ten-minute pause at about ten hours, so that Belay notices a disabled controller within a day.
-const MOST_DOUBLINGS: u32 = 6;
+const MAX_DOUBLINGS: u32 = 6;
 
 /// The object that a pause applies to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,7 +40,7 @@ pub enum Scope {
 
 /// The start or end of a pause.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StandDown {
+pub struct PauseChange {
     pub scope: Scope,
     /// The earliest end of the pause. `None` if Belay has resumed.
     pub until: Option<Timestamp>,
@@ -49,8 +49,8 @@ pub struct StandDown {
 /// Writes observed from other controllers, and the resulting pauses.
 #[derive(Clone, Debug, Default)]
 pub(super) struct OtherWriters {
-    signs: BTreeMap<Scope, ForeignWrites>,
-    scopes: BTreeMap<Scope, StandDownPeriod>,
+    writes: BTreeMap<Scope, ForeignWrites>,
+    pauses: BTreeMap<Scope, PauseState>,
 }
 
 /// Recent writes by other clients in one scope.
@@ -58,7 +58,7 @@ pub(super) struct OtherWriters {
 struct ForeignWrites {
     /// Pods on which Belay's value was replaced or removed, each with its ReplicaSet and the time.
     pods: BTreeMap<Box<str>, (Box<str>, Timestamp)>,
-    moments: Vec<WriteBurst>,
+    bursts: Vec<WriteBurst>,
 }
 
 /// Writes that occurred in quick succession.
@@ -71,15 +71,15 @@ struct WriteBurst {
 impl ForeignWrites {
     fn note(&mut self, sign: ForeignWrite<'_>, period: SignedDuration, now: Timestamp) {
         self.pods.retain(|_, (_, at)| is_within(*at, period, now));
-        self.moments.retain(|moment| is_within(moment.to, period, now));
+        self.bursts.retain(|moment| is_within(moment.to, period, now));
         if sign.replaced_ours {
             self.pods.insert(sign.pod.into(), (sign.set.into(), now));
         }
         // Several bursts must fit in even the shortest period.
-        let (pause, longest) = (PAUSE.min(period / 4), LONGEST_MOMENT.min(period / 2));
-        match self.moments.last_mut() {
+        let (pause, longest) = (BURST_GAP.min(period / 4), MAX_BURST_LENGTH.min(period / 2));
+        match self.bursts.last_mut() {
             Some(last) if is_within(last.to, pause, now) && is_within(last.from, longest, now) => last.to = now,
-            _ => self.moments.push(WriteBurst { from: now, to: now }),
+            _ => self.bursts.push(WriteBurst { from: now, to: now }),
         }
     }
 
@@ -88,9 +88,9 @@ impl ForeignWrites {
         let is_no_edit = match scope {
             // A node-oriented controller touches several workloads, whereas a manual edit targets one.
             Scope::Node(_) => sets.len() > 1,
-            Scope::Set(_) => self.moments.len() >= MOMENTS,
+            Scope::Set(_) => self.bursts.len() >= MIN_BURSTS,
         };
-        self.pods.len() >= PODS && is_no_edit
+        self.pods.len() >= MIN_PODS && is_no_edit
     }
 
     fn are_recent(&self, period: SignedDuration, now: Timestamp) -> bool {
@@ -105,7 +105,7 @@ fn is_within(at: Timestamp, period: SignedDuration, now: Timestamp) -> bool {
 
 /// The state of a pause in one scope.
 #[derive(Clone, Copy, Debug)]
-struct StandDownPeriod {
+struct PauseState {
     times: u32,
     until: Timestamp,
     is_over: bool,
@@ -123,7 +123,7 @@ pub(super) struct ForeignWrite<'a> {
 
 impl OtherWriters {
     /// Records a write, and returns the pauses that it starts.
-    pub(super) fn note(&mut self, sign: ForeignWrite<'_>, period: SignedDuration, now: Timestamp) -> Vec<StandDown> {
+    pub(super) fn note(&mut self, sign: ForeignWrite<'_>, period: SignedDuration, now: Timestamp) -> Vec<PauseChange> {
         let node = sign.node.map(|node| Scope::Node(node.into()));
         let scopes = node.into_iter().chain([Scope::Set(sign.set.into())]);
         scopes.filter_map(|scope| self.note_at(scope, sign, period, now)).collect()
@@ -135,64 +135,64 @@ impl OtherWriters {
         sign: ForeignWrite<'_>,
         period: SignedDuration,
         now: Timestamp,
-    ) -> Option<StandDown> {
-        let known = self.scopes.get_mut(&scope);
+    ) -> Option<PauseChange> {
+        let known = self.pauses.get_mut(&scope);
         if let Some(known) = known.filter(|known| !known.is_over) {
-            known.until = end(known.times, period, now);
+            known.until = pause_end(known.times, period, now);
             return None;
         }
         // A write to a value that was never Belay's only counts after one that replaced Belay's value.
-        if !sign.replaced_ours && !self.signs.contains_key(&scope) {
+        if !sign.replaced_ours && !self.writes.contains_key(&scope) {
             return None;
         }
-        let signs = self.signs.entry(scope.clone()).or_default();
+        let signs = self.writes.entry(scope.clone()).or_default();
         signs.note(sign, period, now);
         if !signs.indicate_a_controller(&scope) {
             return None;
         }
-        self.signs.remove(&scope);
-        let times = self.scopes.get(&scope).map_or(1, |known| (known.times + 1).min(MOST_DOUBLINGS + 1));
-        let until = end(times, period, now);
-        self.scopes.insert(scope.clone(), StandDownPeriod { times, until, is_over: false });
-        Some(StandDown { scope, until: Some(until) })
+        self.writes.remove(&scope);
+        let times = self.pauses.get(&scope).map_or(1, |known| (known.times + 1).min(MAX_DOUBLINGS + 1));
+        let until = pause_end(times, period, now);
+        self.pauses.insert(scope.clone(), PauseState { times, until, is_over: false });
+        Some(PauseChange { scope, until: Some(until) })
     }
 
     /// Ends expired pauses and returns them. Forgets a scope that has been quiet for the length of its next pause.
-    pub(super) fn expire(&mut self, period: SignedDuration, now: Timestamp) -> Vec<StandDown> {
-        for known in self.scopes.values_mut() {
-            let latest = if known.is_over { now } else { end(known.times, period, now) };
+    pub(super) fn expire(&mut self, period: SignedDuration, now: Timestamp) -> Vec<PauseChange> {
+        for known in self.pauses.values_mut() {
+            let latest = if known.is_over { now } else { pause_end(known.times, period, now) };
             known.until = known.until.min(latest);
         }
-        self.scopes.retain(|_, known| !known.is_over || now < end(known.times + 1, period, known.until));
-        self.signs.retain(|_, signs| signs.are_recent(period, now));
-        let over = self.scopes.iter_mut().filter(|(_, known)| !known.is_over && known.until <= now);
+        self.pauses.retain(|_, known| !known.is_over || now < pause_end(known.times + 1, period, known.until));
+        self.writes.retain(|_, signs| signs.are_recent(period, now));
+        let over = self.pauses.iter_mut().filter(|(_, known)| !known.is_over && known.until <= now);
         over.map(|(scope, known)| {
             known.is_over = true;
-            StandDown { scope: scope.clone(), until: None }
+            PauseChange { scope: scope.clone(), until: None }
         })
         .collect()
     }
 
     /// Returns whether Belay is paused in `scope`.
-    pub(super) fn has(&self, scope: &Scope) -> bool {
-        self.scopes.get(scope).is_some_and(|known| !known.is_over)
+    pub(super) fn is_paused(&self, scope: &Scope) -> bool {
+        self.pauses.get(scope).is_some_and(|known| !known.is_over)
     }
 
     /// Returns the number of nodes and the number of ReplicaSets for which Belay is paused.
     pub(super) fn count(&self) -> (usize, usize) {
-        let down = self.scopes.iter().filter(|(_, known)| !known.is_over);
+        let down = self.pauses.iter().filter(|(_, known)| !known.is_over);
         let (nodes, sets): (Vec<_>, Vec<_>) = down.partition(|(scope, _)| matches!(scope, Scope::Node(_)));
         (nodes.len(), sets.len())
     }
 
     /// Returns when the next pause expires.
-    pub(super) fn next(&self) -> Option<Timestamp> {
-        self.scopes.values().filter(|known| !known.is_over).map(|known| known.until).min()
+    pub(super) fn next_expiry(&self) -> Option<Timestamp> {
+        self.pauses.values().filter(|known| !known.is_over).map(|known| known.until).min()
     }
 }
 
-fn end(times: u32, period: SignedDuration, from: Timestamp) -> Timestamp {
-    let length = period.saturating_mul(1 << times.saturating_sub(1).min(MOST_DOUBLINGS));
+fn pause_end(times: u32, period: SignedDuration, from: Timestamp) -> Timestamp {
+    let length = period.saturating_mul(1 << times.saturating_sub(1).min(MAX_DOUBLINGS));
     from.saturating_add(length).unwrap_or(Timestamp::MAX)
 }
 

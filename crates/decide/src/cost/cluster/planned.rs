@@ -18,10 +18,10 @@ pub(super) type Planned = BTreeMap<Arc<str>, PlannedNode>;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PlannedNode {
     /// Whether the latest plan selects the node.
-    is_named: bool,
+    is_selected: bool,
     /// When `is_selected` last changed.
     since: Timestamp,
-    pub(super) counts: bool,
+    pub(super) is_effective: bool,
 }
 
 impl Cluster {
@@ -31,21 +31,26 @@ impl Cluster {
         let counts = self.last_reconcile_period.is_none();
         for (name, mention) in &mut self.planned {
             let is_named = nodes.contains(name);
-            if mention.is_named != is_named {
-                *mention = PlannedNode { is_named, since: now, ..*mention };
+            if mention.is_selected != is_named {
+                *mention = PlannedNode { is_selected: is_named, since: now, ..*mention };
             }
         }
-        self.planned.retain(|_, mention| mention.is_named || mention.counts);
+        self.planned.retain(|_, mention| mention.is_selected || mention.is_effective);
         for name in nodes {
-            self.planned.entry(Arc::clone(name)).or_insert(PlannedNode { is_named: true, since: now, counts });
+            self.planned.entry(Arc::clone(name)).or_insert(PlannedNode {
+                is_selected: true,
+                since: now,
+                is_effective: counts,
+            });
             self.rebuild_node(name);
         }
     }
 
     /// Applies the plan changes that have lasted long enough.
     pub(super) fn settle_plan(&mut self, now: Timestamp) {
-        let is_due =
-            |mention: &PlannedNode| mention.counts != mention.is_named && !self.options.is_recent(mention.since, now);
+        let is_due = |mention: &PlannedNode| {
+            mention.is_effective != mention.is_selected && !self.options.is_recent(mention.since, now)
+        };
         let due: Vec<_> = self
             .planned
             .iter()
@@ -53,8 +58,8 @@ impl Cluster {
             .map(|(name, one)| (Arc::clone(name), *one))
             .collect();
         for (name, mention) in due {
-            if mention.is_named {
-                self.planned.insert(Arc::clone(&name), PlannedNode { counts: true, ..mention });
+            if mention.is_selected {
+                self.planned.insert(Arc::clone(&name), PlannedNode { is_effective: true, ..mention });
             } else {
                 self.planned.remove(&name);
             }

@@ -32,7 +32,7 @@ pub struct KnownPod {
 
 impl KnownPod {
     /// Compares with a pod from the watch, ignoring the field that the cluster sets.
-    pub(super) fn is_told_as(&self, told: &Self) -> bool {
+    pub(super) fn matches_observed(&self, told: &Self) -> bool {
         let blocked_since = told.pod.blocked_since;
         if self.pod.blocked_since == blocked_since {
             return self == told;
@@ -59,16 +59,16 @@ impl PodEntry {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pods {
     all: Slab<PodEntry>,
-    named: HashMap<Arc<str>, HashMap<Arc<str>, usize>>,
+    by_name: HashMap<Arc<str>, HashMap<Arc<str>, usize>>,
     on_node: HashMap<Arc<str>, Vec<usize>>,
     of_set: HashMap<Arc<str>, Vec<usize>>,
     /// Pods whose hold has an expiry time.
-    timed: BTreeSet<usize>,
+    expiring: BTreeSet<usize>,
 }
 
 impl Pods {
     pub(super) fn id(&self, namespace: &str, name: &str) -> Option<usize> {
-        self.named.get(namespace)?.get(name).copied()
+        self.by_name.get(namespace)?.get(name).copied()
     }
 
     pub(super) fn get(&self, id: usize) -> Option<&PodEntry> {
@@ -101,7 +101,7 @@ impl Pods {
     /// Clears the holds that expire at or before `now`.
     pub(super) fn expire(&mut self, now: Timestamp) {
         let all = &mut self.all;
-        self.timed.retain(|id| {
+        self.expiring.retain(|id| {
             let Some(known) = all.get_mut(*id).map(|kept| &mut kept.known) else { return false };
             let is_over = known.hold_until.is_some_and(|until| until <= now);
             if is_over {
@@ -113,23 +113,23 @@ impl Pods {
     }
 
     pub(super) fn in_namespace(&self, namespace: &str) -> Vec<usize> {
-        self.named.get(namespace).into_iter().flat_map(|named| named.values().copied()).collect()
+        self.by_name.get(namespace).into_iter().flat_map(|named| named.values().copied()).collect()
     }
 
-    pub(super) fn ids_on(&self, node: &str) -> &[usize] {
+    pub(super) fn ids_on_node(&self, node: &str) -> &[usize] {
         self.on_node.get(node).map_or(&[], Vec::as_slice)
     }
 
-    pub(super) fn ids_of(&self, set: &str) -> &[usize] {
+    pub(super) fn ids_in_set(&self, set: &str) -> &[usize] {
         self.of_set.get(set).map_or(&[], Vec::as_slice)
     }
 
-    pub(super) fn on(&self, node: &str) -> impl Iterator<Item = &PodEntry> {
-        self.ids_on(node).iter().filter_map(|id| self.all.get(*id))
+    pub(super) fn pods_on_node(&self, node: &str) -> impl Iterator<Item = &PodEntry> {
+        self.ids_on_node(node).iter().filter_map(|id| self.all.get(*id))
     }
 
-    pub(super) fn of(&self, set: &str) -> impl Iterator<Item = &PodEntry> {
-        self.ids_of(set).iter().filter_map(|id| self.all.get(*id))
+    pub(super) fn pods_in_set(&self, set: &str) -> impl Iterator<Item = &PodEntry> {
+        self.ids_in_set(set).iter().filter_map(|id| self.all.get(*id))
     }
 
     /// Inserts a pod, and returns its ID and the previous pod with that name. The desired value is preserved for a known
@@ -146,9 +146,9 @@ impl Pods {
         let is_timed = known.hold_until.is_some();
         let id = self.all.insert(PodEntry { known, desired });
         if is_timed {
-            self.timed.insert(id);
+            self.expiring.insert(id);
         }
-        self.named.entry(namespace).or_default().insert(name, id);
+        self.by_name.entry(namespace).or_default().insert(name, id);
         for (ids, key) in [(&mut self.on_node, node), (&mut self.of_set, set)] {
             if let Some(key) = key {
                 ids.entry(key).or_default().push(id);
@@ -158,12 +158,12 @@ impl Pods {
     }
 
     pub(super) fn remove(&mut self, namespace: &str, name: &str) -> Option<PodEntry> {
-        let named = self.named.get_mut(namespace)?;
+        let named = self.by_name.get_mut(namespace)?;
         let id = named.remove(name)?;
         if named.is_empty() {
-            self.named.remove(namespace);
+            self.by_name.remove(namespace);
         }
-        self.timed.remove(&id);
+        self.expiring.remove(&id);
         let kept = self.all.try_remove(id)?;
         let pod = &kept.known.pod;
         for (ids, key) in [(&mut self.on_node, &pod.node), (&mut self.of_set, &pod.set)] {
@@ -182,7 +182,7 @@ impl Pods {
     /// Returns whether the store and all its indexes are empty.
     #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {
-        let Self { all, named, on_node, of_set, timed } = self;
+        let Self { all, by_name: named, on_node, of_set, expiring: timed } = self;
         all.is_empty() && named.is_empty() && on_node.is_empty() && of_set.is_empty() && timed.is_empty()
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use jiff::Timestamp;
 
 use super::pods::KnownPod;
-use super::{Assumed, Cluster, PodName, name_of};
+use super::{AssumedPod, Cluster, PodName, name_of};
 use crate::cost::ranking::Ranking;
 use crate::cost::removal;
 use crate::cost::values::{at_bind, spread_over};
@@ -28,7 +28,7 @@ impl Cluster {
     pub fn value_at_bind(&self, pod: &CostPod, node: &str, now: Timestamp) -> Option<i32> {
         let known = self.sets.get(pod.set.as_ref()?)?;
         // Pods observed without a node do not affect values, so it is harmless that assumed pods appear twice.
-        let seen = self.pods.of(&known.set.uid).map(|kept| &kept.known.pod);
+        let seen = self.pods.pods_in_set(&known.set.uid).map(|kept| &kept.known.pod);
         let of_set = self.assumed.values().filter(|assumed| assumed.pod.set == pod.set);
         let coming = of_set.filter(|assumed| assumed.is_unexpired(now) && !self.is_seen_bound(&assumed.pod));
         let pods = seen.chain(coming.map(|assumed| &assumed.pod)).filter(|other| !self.awaits_value(other));
@@ -40,7 +40,7 @@ impl Cluster {
     /// controller's job, and takes far longer than a scheduler should wait.
     fn awaits_value(&self, pod: &CostPod) -> bool {
         let Some(node) = pod.node.as_deref() else { return false };
-        let is_left_alone = self.nodes.get(node).is_some_and(|node| node.stood_down);
+        let is_left_alone = self.nodes.get(node).is_some_and(|node| node.paused);
         pod.cost_owner == CostOwner::Absent && pod.priority >= LOWEST_PRIORITY && !is_left_alone
     }
 
@@ -61,7 +61,7 @@ impl Cluster {
     pub fn assume(&mut self, pod: &CostPod, node: &str, value: Option<i32>, now: Timestamp) {
         let cost_owner = value.map_or(pod.cost_owner, CostOwner::Ours);
         let bound = CostPod { cost_owner, ..pod.bound_to(node, now) };
-        self.assumed.insert(pod.uid.clone(), Assumed { pod: bound, at: now });
+        self.assumed.insert(pod.uid.clone(), AssumedPod { pod: bound, at: now });
     }
 
     fn is_seen_bound(&self, pod: &CostPod) -> bool {
@@ -87,33 +87,34 @@ impl Cluster {
     /// Returns the topology keys over which scale-downs keep a ReplicaSet balanced, each with its maximum skew.
     pub fn spread_over(&self, uid: &str, now: Timestamp) -> Vec<(&str, i32)> {
         let Some(known) = self.sets.get(uid) else { return Vec::new() };
-        let pods: Vec<&CostPod> = self.pods.of(uid).map(|kept| &kept.known.pod).collect();
+        let pods: Vec<&CostPod> = self.pods.pods_in_set(uid).map(|kept| &kept.known.pod).collect();
         spread_over(&known.set, &pods, &self.context(now))
     }
 
     /// Returns the number of nodes and the number of ReplicaSets for which Belay is paused.
-    pub fn stood_down(&self) -> (usize, usize) {
+    pub fn paused_counts(&self) -> (usize, usize) {
         self.other_writers.count()
     }
 
     /// Returns the UIDs of the ReplicaSets that have pods on a node.
     pub fn sets_on(&self, node: &str) -> BTreeSet<&str> {
-        self.pods.on(node).filter_map(|kept| kept.known.pod.set.as_deref()).collect()
+        self.pods.pods_on_node(node).filter_map(|kept| kept.known.pod.set.as_deref()).collect()
     }
 
     /// Returns the pods of a ReplicaSet with their desired values.
     pub fn pods_of(&self, set: &str) -> Vec<(&KnownPod, Option<i32>)> {
-        self.pods.of(set).map(|kept| (&kept.known, kept.desired)).collect()
+        self.pods.pods_in_set(set).map(|kept| (&kept.known, kept.desired)).collect()
     }
 
     /// Returns a ReplicaSet's pods in the order in which a scale-down would delete them, given their current values.
     /// Kubernetes leaves the order within each batch undefined.
-    pub fn removal(&self, set: &str, now: Timestamp) -> Vec<Vec<&CostPod>> {
-        let pods: Vec<&CostPod> = self.pods.of(set).map(|kept| &kept.known.pod).collect();
+    pub fn removal_order(&self, set: &str, now: Timestamp) -> Vec<Vec<&CostPod>> {
+        let pods: Vec<&CostPod> = self.pods.pods_in_set(set).map(|kept| &kept.known.pod).collect();
         let deployment = self.sets.get(set).and_then(|known| known.deployment.as_ref());
-        let siblings = deployment.and_then(|deployment| self.sets_of.get(deployment)).into_iter().flatten();
+        let siblings = deployment.and_then(|deployment| self.sets_by_deployment.get(deployment)).into_iter().flatten();
         let others = siblings.filter(|uid| ***uid != *set);
-        let related: Vec<&CostPod> = others.flat_map(|uid| self.pods.of(uid)).map(|kept| &kept.known.pod).collect();
+        let related: Vec<&CostPod> =
+            others.flat_map(|uid| self.pods.pods_in_set(uid)).map(|kept| &kept.known.pod).collect();
         let order = removal::order(&pods, &related, |at| pods[at].cost_owner.effective(), now);
         order.into_iter().map(|batch| batch.into_iter().map(|at| pods[at]).collect()).collect()
     }

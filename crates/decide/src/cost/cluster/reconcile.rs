@@ -9,36 +9,36 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 
-use super::other_writers::StandDown;
-use super::{Cluster, PodName, Steered, name_of};
+use super::other_writers::PauseChange;
+use super::{Cluster, MarkedPod, PodName, name_of};
 use crate::cost::group::{Occupancy, is_recently_freed};
-use crate::cost::ranking::{Remembered, rank, rank_changed};
+use crate::cost::ranking::{RankingHistory, rank, rank_changed};
 use crate::cost::values::desired;
 use crate::cost::view::CostPod;
 
 /// Nodes and ReplicaSets processed per reconcile step. At 30 pods each, a step is cheaper than ranking 5,000 nodes,
 /// which cannot be split.
-const NODES_AT_ONCE: usize = 64;
-const SETS_AT_ONCE: usize = 16;
+const NODES_PER_STEP: usize = 64;
+const SETS_PER_STEP: usize = 16;
 
 /// The result of a reconcile.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReconcileOutcome {
     /// `None` if nothing relevant changed, so the nodes were not ranked.
-    pub ranked: Option<Ranked>,
+    pub ranked: Option<RankingChanges>,
     /// Pods that may need a write.
     pub pods: BTreeSet<PodName>,
     /// Pauses that started or ended.
-    pub stand_downs: Vec<StandDown>,
+    pub pause_changes: Vec<PauseChange>,
     /// Workloads newly found to set their own deletion costs, which Belay now skips.
-    pub steered: Vec<Steered>,
+    pub steered: Vec<MarkedPod>,
 }
 
 /// The state of a reconcile in progress. See [`Cluster::reconcile_step`].
 #[derive(Debug, Default)]
 pub struct ReconcileProgress {
     stage: Stage,
-    ranked: Option<Ranked>,
+    ranked: Option<RankingChanges>,
     pods: BTreeSet<PodName>,
 }
 
@@ -62,7 +62,7 @@ enum Stage {
 
 /// A summary of what a ranking changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Ranked {
+pub struct RankingChanges {
     /// The number of nodes whose pods may need a new value.
     pub changed_nodes: usize,
     /// The number of nodes whose rank changed only because a gap between ranks was exhausted.
@@ -93,12 +93,12 @@ impl Cluster {
                     self.mark_all_dirty(now);
                 }
                 self.detect_karpenter();
-                let stand_downs = self.other_writers.expire(self.stand_down, now);
-                self.apply_stand_downs(stand_downs);
+                let stand_downs = self.other_writers.expire(self.pause_period, now);
+                self.apply_pause_changes(stand_downs);
                 Stage::Occupy { nodes: mem::take(&mut self.dirty.occupied).into_iter().collect() }
             }
             Stage::Occupy { mut nodes } => {
-                for node in nodes.split_off(nodes.len().saturating_sub(NODES_AT_ONCE)) {
+                for node in nodes.split_off(nodes.len().saturating_sub(NODES_PER_STEP)) {
                     if self.update_occupancy(&node, now) && !self.dirty.all_nodes {
                         self.dirty.nodes.insert(node);
                     }
@@ -119,8 +119,8 @@ impl Cluster {
                 }
             }
             Stage::Value { mut sets } => {
-                for set in sets.split_off(sets.len().saturating_sub(SETS_AT_ONCE)) {
-                    self.value(&set, &mut progress.pods, now);
+                for set in sets.split_off(sets.len().saturating_sub(SETS_PER_STEP)) {
+                    self.update_values(&set, &mut progress.pods, now);
                 }
                 if sets.is_empty() { Stage::End } else { Stage::Value { sets } }
             }
@@ -131,8 +131,8 @@ impl Cluster {
         Some(ReconcileOutcome {
             ranked,
             pods,
-            stand_downs: mem::take(&mut self.stand_downs),
-            steered: mem::take(&mut self.steering.news),
+            pause_changes: mem::take(&mut self.pause_changes),
+            steered: mem::take(&mut self.steering.newly_marked),
         })
     }
 
@@ -148,13 +148,13 @@ impl Cluster {
 
     /// Recomputes a node's occupancy, and returns whether it changed.
     fn update_occupancy(&mut self, node: &Arc<str>, now: Timestamp) -> bool {
-        let occupancy = Occupancy::of(self.pods.on(node).map(|kept| &kept.known.pod));
+        let occupancy = Occupancy::from_pods(self.pods.pods_on_node(node).map(|kept| &kept.known.pod));
         if occupancy.is_held() {
             self.freed.remove(node);
         } else if self.occupancies.get(node).is_some_and(Occupancy::is_held) {
             self.freed.insert(Arc::clone(node), now);
         }
-        if self.pods.ids_on(node).is_empty() {
+        if self.pods.ids_on_node(node).is_empty() {
             return self.occupancies.remove(node).is_some();
         }
         if let Some(known) = self.occupancies.get_mut(node) {
@@ -167,10 +167,10 @@ impl Cluster {
         true
     }
 
-    fn rank(&mut self, now: Timestamp) -> Ranked {
+    fn rank(&mut self, now: Timestamp) -> RankingChanges {
         let (nodes, options) = (&self.nodes, &self.options);
         self.freed.retain(|node, at| nodes.get(node).is_some() && is_recently_freed(*at, options, now));
-        let remembered = Remembered { last: Some(&self.ranking), freed: Some(&self.freed) };
+        let remembered = RankingHistory { last: Some(&self.ranking), freed: Some(&self.freed) };
         let changed = mem::take(&mut self.dirty.nodes);
         let is_clock_set_back = self.ranked_at.replace(now).is_some_and(|last| now < last);
         let ranking = if mem::take(&mut self.dirty.all_nodes) || is_clock_set_back {
@@ -180,9 +180,9 @@ impl Cluster {
         };
         let changed = ranking.changed_since(&self.ranking);
         for node in &changed {
-            self.dirty.sets.extend(self.pods.on(node).filter_map(|kept| kept.known.pod.set.clone()));
+            self.dirty.sets.extend(self.pods.pods_on_node(node).filter_map(|kept| kept.known.pod.set.clone()));
         }
-        let ranked = Ranked {
+        let ranked = RankingChanges {
             changed_nodes: changed.len(),
             renumbered: ranking.renumbered,
             new_order: !ranking.same_order(&self.ranking),
@@ -192,12 +192,12 @@ impl Cluster {
     }
 
     /// Computes the desired values for a ReplicaSet's pods.
-    fn value(&mut self, uid: &str, looks: &mut BTreeSet<PodName>, now: Timestamp) {
+    fn update_values(&mut self, uid: &str, looks: &mut BTreeSet<PodName>, now: Timestamp) {
         // If the ReplicaSet is not known yet, its pods keep their current values.
         let Some(known) = self.sets.get(uid) else { return };
-        let pods: Vec<&CostPod> = self.pods.of(uid).map(|kept| &kept.known.pod).collect();
+        let pods: Vec<&CostPod> = self.pods.pods_in_set(uid).map(|kept| &kept.known.pod).collect();
         let values = desired(&known.set, &pods, &self.context(now));
-        let ids = self.pods.ids_of(uid).to_vec();
+        let ids = self.pods.ids_in_set(uid).to_vec();
         for (id, value) in ids.into_iter().zip(values) {
             let Some(kept) = self.pods.get_mut(id) else { continue };
             kept.desired = value;

@@ -22,7 +22,7 @@ pub struct KnownDeployment {
 
 /// The first time that a workload was seen to mark a pod for deletion with a negative value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Steered {
+pub struct MarkedPod {
     /// UID of the pod's ReplicaSet.
     pub set: Arc<str>,
     /// The pod's name.
@@ -46,7 +46,7 @@ pub(super) struct Steering {
     annotated: HashSet<Arc<str>>,
     /// ReplicaSets of workloads that wrote a negative value. A new ReplicaSet inherits the entry from its predecessors.
     steered: HashMap<Arc<str>, Author>,
-    pub(super) news: Vec<Steered>,
+    pub(super) newly_marked: Vec<MarkedPod>,
 }
 
 impl Steering {
@@ -62,7 +62,7 @@ impl Steering {
 }
 
 /// Returns the value if it is negative and another client wrote it.
-fn steers(cost_owner: CostOwner) -> Option<i32> {
+fn foreign_negative_cost(cost_owner: CostOwner) -> Option<i32> {
     matches!(cost_owner, CostOwner::Theirs { value: ..0, .. }).then(|| cost_owner.effective())
 }
 
@@ -70,7 +70,7 @@ impl Cluster {
     /// Inserts or updates a Deployment.
     pub fn put_deployment(&mut self, KnownDeployment { uid, opts_out }: KnownDeployment) {
         if self.steering.deployments.insert(uid.clone(), opts_out) != Some(opts_out) {
-            for set in self.sets_of.get(&uid).cloned().unwrap_or_default() {
+            for set in self.sets_by_deployment.get(&uid).cloned().unwrap_or_default() {
                 self.update_skip_reason(&set);
             }
         }
@@ -94,27 +94,33 @@ impl Cluster {
             self.steering.annotated.remove(set);
         }
         let author = self.workload_of(set).iter().find_map(|set| self.steering.steered.get(set)).copied();
-        self.steer(set, author);
+        self.set_author(set, author);
     }
 
     /// Records a change to a pod's value.
-    pub(super) fn note_value(&mut self, pod: Steered, before: CostOwner, now: CostOwner) {
+    pub(super) fn note_value(&mut self, pod: MarkedPod, before: CostOwner, now: CostOwner) {
         let author = self.steering.steered.get(&pod.set).copied();
-        if steers(now).is_some() && steers(now) != steers(before) {
+        if foreign_negative_cost(now).is_some() && foreign_negative_cost(now) != foreign_negative_cost(before) {
             let is_seen_written = self.last_reconcile_period.is_some();
-            self.steer(&pod.set, Some(if is_seen_written { Author::Workload } else { Author::PerhapsOtherWriter }));
-            self.steering.news.extend(author.is_none().then_some(pod));
-        } else if steers(before).is_some() && steers(now).is_none() && author == Some(Author::PerhapsOtherWriter) {
-            self.steer(&pod.set, None);
+            self.set_author(
+                &pod.set,
+                Some(if is_seen_written { Author::Workload } else { Author::PerhapsOtherWriter }),
+            );
+            self.steering.newly_marked.extend(author.is_none().then_some(pod));
+        } else if foreign_negative_cost(before).is_some()
+            && foreign_negative_cost(now).is_none()
+            && author == Some(Author::PerhapsOtherWriter)
+        {
+            self.set_author(&pod.set, None);
         }
     }
 
     /// Drops the entries of ReplicaSets that were deleted before their last pod.
     pub(super) fn forget_steered(&mut self) {
-        self.steering.steered.retain(|set, _| self.sets.contains_key(set) || !self.pods.ids_of(set).is_empty());
+        self.steering.steered.retain(|set, _| self.sets.contains_key(set) || !self.pods.ids_in_set(set).is_empty());
     }
 
-    fn steer(&mut self, set: &Arc<str>, author: Option<Author>) {
+    fn set_author(&mut self, set: &Arc<str>, author: Option<Author>) {
         for set in self.workload_of(set) {
             match author {
                 Some(author) => self.steering.steered.insert(Arc::clone(&set), author),
@@ -126,7 +132,7 @@ impl Cluster {
 
     /// Returns all ReplicaSets of the workload that `set` belongs to.
     fn workload_of(&self, set: &Arc<str>) -> Vec<Arc<str>> {
-        let all = self.sets.get(set).and_then(|known| self.sets_of.get(known.deployment.as_ref()?));
+        let all = self.sets.get(set).and_then(|known| self.sets_by_deployment.get(known.deployment.as_ref()?));
         all.map_or_else(|| vec![Arc::clone(set)], |all| all.iter().cloned().collect())
     }
 

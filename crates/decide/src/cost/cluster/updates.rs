@@ -6,16 +6,16 @@ use std::sync::Arc;
 use jiff::Timestamp;
 
 use super::budgets::{Budget, Selects};
-use super::other_writers::{ForeignWrite, Scope, StandDown};
+use super::other_writers::{ForeignWrite, PauseChange, Scope};
 use super::pods::KnownPod;
-use super::{Claim, Cluster, KnownSet, PodName, Steered, name_of};
+use super::{Claim, Cluster, KnownSet, MarkedPod, PodName, name_of};
 use crate::cost::view::{CostPod, NodeFacts, SetKind, SkipReason};
 use crate::view::cost::CostOwner;
 
 impl Cluster {
     /// Inserts or updates a pod.
     pub fn put_pod(&mut self, mut known: KnownPod, now: Timestamp) {
-        known.pod.blocked_since = self.budgets.block(&known);
+        known.pod.blocked_since = self.budgets.blocked_since(&known);
         if known.pod.node.is_some() {
             self.assumed.remove(&known.pod.uid);
         }
@@ -37,13 +37,13 @@ impl Cluster {
             .set
             .as_ref()
             .filter(|_| was != is)
-            .map(|set| Steered { set: Arc::clone(set), pod: Arc::clone(&pod.name) });
+            .map(|set| MarkedPod { set: Arc::clone(set), pod: Arc::clone(&pod.name) });
         if let Some(set) = &pod.set
-            && let Some(replaced_ours) = self.sign(before.as_ref().map(|before| &before.pod), pod)
+            && let Some(replaced_ours) = self.detect_foreign_write(before.as_ref().map(|before| &before.pod), pod)
         {
             let sign = ForeignWrite { pod: &pod.uid, node: pod.node.as_deref(), set, replaced_ours };
-            let stand_downs = self.other_writers.note(sign, self.stand_down, now);
-            self.apply_stand_downs(stand_downs);
+            let stand_downs = self.other_writers.note(sign, self.pause_period, now);
+            self.apply_pause_changes(stand_downs);
         }
         if let Some(pod) = changed {
             self.note_value(pod, was, is);
@@ -58,7 +58,7 @@ impl Cluster {
     }
 
     /// Returns `Some` if another client wrote the pod's value, and `Some(true)` if it replaced Belay's value.
-    fn sign(&self, before: Option<&CostPod>, pod: &CostPod) -> Option<bool> {
+    fn detect_foreign_write(&self, before: Option<&CostPod>, pod: &CostPod) -> Option<bool> {
         let before = before.filter(|before| before.uid == pod.uid).map(|before| before.cost_owner);
         match (before, pod.cost_owner) {
             // The value was already foreign. A new one shows that the other client is still active.
@@ -71,14 +71,14 @@ impl Cluster {
             (Some(CostOwner::Ours(_)), CostOwner::Stripped(_)) | (_, CostOwner::Theirs { replaced: true, .. }) => {
                 Some(true)
             }
-            (Some(CostOwner::Absent | CostOwner::GivenUp | CostOwner::OtherPart(_)), CostOwner::Theirs { .. }) => {
+            (Some(CostOwner::Absent | CostOwner::GivenUp | CostOwner::Handover(_)), CostOwner::Theirs { .. }) => {
                 Some(false)
             }
             _ => None,
         }
     }
 
-    pub(super) fn apply_stand_downs(&mut self, stand_downs: Vec<StandDown>) {
+    pub(super) fn apply_pause_changes(&mut self, stand_downs: Vec<PauseChange>) {
         for stand_down in &stand_downs {
             match &stand_down.scope {
                 Scope::Node(node) => {
@@ -87,27 +87,27 @@ impl Cluster {
                 }
                 Scope::Set(uid) => {
                     if let Some(known) = self.sets.get_mut(uid) {
-                        known.set.stood_down = stand_down.until.is_some();
+                        known.set.paused = stand_down.until.is_some();
                         self.dirty.sets.insert(Arc::clone(&known.set.uid));
                     }
                 }
             }
         }
-        self.stand_downs.extend(stand_downs);
+        self.pause_changes.extend(stand_downs);
     }
 
     /// Inserts or updates a ReplicaSet.
     pub fn put_set(&mut self, mut known: KnownSet) {
         let uid = known.set.uid.clone();
-        known.set.stood_down = self.other_writers.has(&Scope::Set(uid.clone()));
+        known.set.paused = self.other_writers.is_paused(&Scope::Set(uid.clone()));
         let opts_out = known.set.skip_reason == Some(SkipReason::OptedOut);
         known.set.skip_reason = self.sets.get(&uid).and_then(|before| before.set.skip_reason);
         if self.sets.get(&uid) != Some(&known) {
             self.dirty.sets.insert(uid.clone());
             // The ReplicaSet may have belonged to another Deployment.
-            self.take_set_out(&uid);
+            self.unindex_set(&uid);
             if let Some(deployment) = &known.deployment {
-                self.sets_of.entry(deployment.clone()).or_default().insert(uid.clone());
+                self.sets_by_deployment.entry(deployment.clone()).or_default().insert(uid.clone());
             }
             self.sets.insert(uid.clone(), known);
         }
@@ -116,17 +116,17 @@ impl Cluster {
 
     /// Removes a ReplicaSet. Its pods get their own watch events when they are deleted or orphaned.
     pub fn remove_set(&mut self, uid: &str) {
-        self.take_set_out(uid);
+        self.unindex_set(uid);
         self.steering.remove_set(uid);
     }
 
-    fn take_set_out(&mut self, uid: &str) {
+    fn unindex_set(&mut self, uid: &str) {
         let Some(known) = self.sets.remove(uid) else { return };
         let Some(deployment) = known.deployment else { return };
-        if let Some(sets) = self.sets_of.get_mut(&deployment) {
+        if let Some(sets) = self.sets_by_deployment.get_mut(&deployment) {
             sets.remove(uid);
             if sets.is_empty() {
-                self.sets_of.remove(&deployment);
+                self.sets_by_deployment.remove(&deployment);
             }
         }
     }
@@ -152,7 +152,7 @@ impl Cluster {
         }
         self.remove_claim(&claim.name.clone());
         if let Some(node) = claim.node.clone() {
-            self.claims_of.entry(node.clone()).or_default().insert(claim.name.clone());
+            self.claims_by_node.entry(node.clone()).or_default().insert(claim.name.clone());
             self.claims.insert(claim.name.clone(), claim);
             self.rebuild_node(&node);
         }
@@ -161,18 +161,18 @@ impl Cluster {
     /// Removes a NodeClaim.
     pub fn remove_claim(&mut self, name: &str) {
         let Some(node) = self.claims.remove(name).and_then(|claim| claim.node) else { return };
-        if let Some(claims) = self.claims_of.get_mut(&node) {
+        if let Some(claims) = self.claims_by_node.get_mut(&node) {
             claims.remove(name);
             if claims.is_empty() {
-                self.claims_of.remove(&node);
+                self.claims_by_node.remove(&node);
             }
         }
         self.rebuild_node(&node);
     }
 
     /// Inserts or updates a NodePool. `never_consolidates` is true for `consolidateAfter: Never`.
-    pub fn put_pool(&mut self, name: &str, is_still: bool) {
-        if self.pools.insert(name.into(), is_still).unwrap_or_default() != is_still {
+    pub fn put_pool(&mut self, name: &str, never_consolidates: bool) {
+        if self.pools.insert(name.into(), never_consolidates).unwrap_or_default() != never_consolidates {
             let of_pool = |facts: &&NodeFacts| facts.pool.as_deref() == Some(name);
             let nodes: Vec<_> = self.observed.values().filter(of_pool).map(|facts| facts.node.name.clone()).collect();
             for node in nodes {
@@ -210,7 +210,7 @@ impl Cluster {
             if !concerned.iter().any(|selects| selects(&kept.known.labels)) {
                 continue;
             }
-            let blocked = self.budgets.block(&kept.known);
+            let blocked = self.budgets.blocked_since(&kept.known);
             if kept.known.pod.blocked_since != blocked {
                 kept.known.pod.blocked_since = blocked;
                 self.dirty.mark(&kept.known.pod);
@@ -228,7 +228,7 @@ impl Cluster {
     /// Returns whether [`put_pod`](Self::put_pod) would be a no-op for this pod.
     pub fn is_up_to_date(&self, known: &KnownPod) -> bool {
         let kept = self.pods.id(&known.pod.namespace, &known.pod.name).and_then(|id| self.pods.get(id));
-        kept.is_some_and(|kept| !kept.has_pending_write() && kept.known.is_told_as(known))
+        kept.is_some_and(|kept| !kept.has_pending_write() && kept.known.matches_observed(known))
     }
 
     /// Removes the ReplicaSets or ReplicationControllers whose UID is not in `uids`. Called after a re-list.

@@ -2,7 +2,7 @@ use super::*;
 use crate::cost::testing::node;
 
 #[test]
-fn nodes_are_walked_by_name_whatever_came_and_went() {
+fn nodes_iterate_in_name_order_after_updates() {
     let mut nodes: Nodes = ["c", "a", "b"].into_iter().map(|name| (name.into(), node(name, "z"))).collect();
     assert!(nodes.remove("a").is_some() && nodes.remove("a").is_none());
     assert!(nodes.insert("0".into(), node("0", "z")).is_none());

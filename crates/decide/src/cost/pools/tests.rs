@@ -2,7 +2,7 @@ use super::*;
 use crate::cost::testing::node;
 
 #[test]
-fn nodes_are_named_by_their_pool_a_pattern_or_labels() {
+fn entries_match_by_pool_pattern_or_labels() {
     let table = [
         ("gpu-a10", Some("gpu-a10"), true),
         ("gpu", Some("gpu-a10"), false),
@@ -25,7 +25,7 @@ fn nodes_are_named_by_their_pool_a_pattern_or_labels() {
 }
 
 #[test]
-fn what_no_node_can_match_is_no_entry() {
+fn unmatchable_entries_are_invalid() {
     for entry in ["", "a b", "a,b", "gpu-?", "=a", "tier!=batch", "tier==batch", "tier=a, b=c", "tier in (a)"] {
         assert!(!is_valid(entry), "{entry}");
     }

@@ -4,7 +4,7 @@ use super::*;
 use crate::cost::testing::pod;
 use crate::testing::{START, after};
 
-type Bend = fn(&mut CostPod);
+type Mutation = fn(&mut CostPod);
 
 fn serving_since(seconds: i64) -> Readiness {
     Readiness::Ready(Some(after(-seconds)))
@@ -12,8 +12,8 @@ fn serving_since(seconds: i64) -> Readiness {
 
 /// Tests each rule separately. `tests/oracles` tests their combinations.
 #[test]
-fn each_rule_decides_where_all_before_it_are_silent() {
-    let table: [(&str, Bend); 9] = [
+fn each_rule_breaks_ties_of_earlier_rules() {
+    let table: [(&str, Mutation); 9] = [
         ("not bound", |pod| pod.node = None),
         ("pending", |pod| pod.phase = PodPhase::Pending),
         ("unknown", |pod| pod.phase = PodPhase::Unknown),
@@ -37,7 +37,7 @@ fn each_rule_decides_where_all_before_it_are_silent() {
 }
 
 #[test]
-fn ages_of_one_magnitude_are_told_apart_by_uid() {
+fn ages_of_equal_magnitude_sort_by_uid() {
     let mut pods = [pod("a", "web", "n"), pod("b", "web", "n"), pod("c", "web", "n")];
     // 2^41 nanoseconds are 37 minutes, and 2^42 are 73.
     pods[0].readiness = serving_since(70 * 60);
@@ -48,7 +48,7 @@ fn ages_of_one_magnitude_are_told_apart_by_uid() {
 }
 
 #[test]
-fn pods_that_go_before_each_other_in_a_circle_are_one_batch() {
+fn pods_in_a_comparison_cycle_form_one_batch() {
     let mut pods = [pod("a", "web", "n"), pod("b", "web", "n"), pod("c", "web", "n"), pod("d", "web", "n")];
     // a and c became ready at the same time and c restarted, so c sorts before a. By UID, a < b and b < c.
     pods[1].readiness = serving_since(3599);
@@ -61,7 +61,7 @@ fn pods_that_go_before_each_other_in_a_circle_are_one_batch() {
 }
 
 #[test]
-fn pods_that_a_scale_down_does_not_count_are_left_out() {
+fn inactive_pods_are_omitted() {
     let mut pods = [pod("a", "web", "n"), pod("b", "web", "n"), pod("c", "web", "n"), pod("d", "web", "n")];
     pods[0].terminating = true;
     pods[1].phase = PodPhase::Succeeded;

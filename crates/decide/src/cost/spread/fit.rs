@@ -3,14 +3,14 @@
 use std::cmp::Reverse;
 use std::ops::RangeInclusive;
 
-use super::{Place, Problem};
+use super::{NodePosition, Problem};
 
 /// How many tiers are tried per pod. If none of the nearest fits, the ReplicaSet is renumbered.
 const TRIES: usize = 16;
 
 /// Keeps the existing tiers, except for pods that have none or are out of order in their domain. Either fits those pods
 /// in, or redistributes a domain's tiers among its pods, whichever changes fewer. Returns `None` if neither works.
-pub(super) fn keep(problem: &Problem, standing: &[Option<u32>], highest: u32) -> Option<Vec<u32>> {
+pub(super) fn repair(problem: &Problem, standing: &[Option<u32>], highest: u32) -> Option<Vec<u32>> {
     let changes = |tiers: &[u32]| tiers.iter().zip(standing).filter(|(now, before)| Some(**now) != **before).count();
     let fitted = fit(problem, standing, highest);
     if fitted.as_ref().is_some_and(|tiers| changes(tiers) == 0) {
@@ -35,7 +35,7 @@ fn reordered(problem: &Problem, standing: &[Option<u32>]) -> Vec<Option<u32>> {
         let mut slots: Vec<Option<u32>> = cell.iter().map(|&at| standing[at]).collect();
         slots.sort_unstable_by_key(|tier| Reverse(*tier));
         let (mut ranked, others): (Vec<usize>, Vec<usize>) =
-            cell.into_iter().partition(|&at| matches!(problem.places[at], Place::Ranked(_)));
+            cell.into_iter().partition(|&at| matches!(problem.places[at], NodePosition::Ranked(_)));
         ranked.sort_by_key(|&at| problem.places[at]);
         let mut rest = slots.split_off(ranked.len());
         for (at, tier) in ranked.into_iter().zip(slots) {
@@ -58,7 +58,7 @@ fn reordered(problem: &Problem, standing: &[Option<u32>]) -> Vec<Option<u32>> {
 /// Fits in the pods that have no tier or are out of order in their domain. New pods can take the top tier instead.
 /// Returns `None` if that is impossible, or needs more than half the work of a full renumbering.
 fn fit(problem: &Problem, standing: &[Option<u32>], highest: u32) -> Option<Vec<u32>> {
-    let mut tiers = in_place(problem, standing);
+    let mut tiers = ordered_tiers(problem, standing);
     let mut missing: Vec<usize> = (0..tiers.len()).filter(|&at| tiers[at].is_none()).collect();
     if missing.len() * 2 > tiers.len() + 1 {
         return None;
@@ -84,7 +84,7 @@ fn fit(problem: &Problem, standing: &[Option<u32>], highest: u32) -> Option<Vec<
 }
 
 /// Returns the existing tiers, clearing as few as possible so that the pods in each cell are in order.
-fn in_place(problem: &Problem, standing: &[Option<u32>]) -> Vec<Option<u32>> {
+fn ordered_tiers(problem: &Problem, standing: &[Option<u32>]) -> Vec<Option<u32>> {
     let mut cells: Vec<Vec<usize>> = vec![Vec::new(); problem.cell_count];
     let mut tiers = vec![None; standing.len()];
     for (at, cell) in problem.cells.iter().enumerate() {
@@ -98,7 +98,7 @@ fn in_place(problem: &Problem, standing: &[Option<u32>]) -> Vec<Option<u32>> {
         // Pods with the same turn but different node positions need different tiers. Sort the later position first,
         // so that only one of them is kept.
         cell.sort_by_key(|&at| (problem.turn(at, standing[at]), Reverse(problem.places[at])));
-        for at in longest(&cell, |&at| problem.places[at]) {
+        for at in longest_non_decreasing(&cell, |&at| problem.places[at]) {
             tiers[at] = standing[at];
         }
     }
@@ -106,7 +106,7 @@ fn in_place(problem: &Problem, standing: &[Option<u32>]) -> Vec<Option<u32>> {
 }
 
 /// Returns a longest non-decreasing subsequence.
-fn longest<K: Ord>(row: &[usize], key: impl Fn(&usize) -> K) -> Vec<usize> {
+fn longest_non_decreasing<K: Ord>(row: &[usize], key: impl Fn(&usize) -> K) -> Vec<usize> {
     // `ends[n]` is the end of the subsequence of length `n + 1` that has the smallest last key.
     let mut ends: Vec<usize> = Vec::new();
     let mut before: Vec<Option<usize>> = vec![None; row.len()];

@@ -8,8 +8,8 @@ use super::Problem;
 /// Computes tiers by repeatedly deleting a pod from the fullest domain, in rank order, while all constraints hold.
 /// The tiers are the heights at which pods were deleted, which change little between runs. If heights violate a
 /// constraint, the deletion order itself is used.
-pub(super) fn anew(problem: &Problem) -> Vec<Option<u32>> {
-    let taken = take_all(problem);
+pub(super) fn renumber(problem: &Problem) -> Vec<Option<u32>> {
+    let taken = deletion_order(problem);
     let mut tiers = vec![None; problem.places.len()];
     for (at, height) in &taken {
         tiers[*at] = Some(*height);
@@ -24,7 +24,7 @@ pub(super) fn anew(problem: &Problem) -> Vec<Option<u32>> {
 }
 
 /// Returns the pods that get a value, in deletion order, each with its height in the first constraint's domain.
-fn take_all(problem: &Problem) -> Vec<(usize, u32)> {
+fn deletion_order(problem: &Problem) -> Vec<(usize, u32)> {
     let mut piles: Vec<DomainCounts> = problem.constraints.iter().map(|(_, count)| DomainCounts::new(*count)).collect();
     let mut cells: Vec<VecDeque<usize>> = vec![VecDeque::new(); problem.cell_count];
     for (at, domains) in problem.domains.iter().enumerate() {

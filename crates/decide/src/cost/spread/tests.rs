@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn member(domain: &'static str, place: Place, tier: Option<u32>) -> Member<'static> {
+fn member(domain: &'static str, place: NodePosition, tier: Option<u32>) -> Member<'static> {
     Member { domains: vec![Some(domain)], place, low: place.rank(), young: false, tier, last: false }
 }
 
@@ -14,10 +14,10 @@ fn tiers_of(members: &[Member<'_>]) -> Vec<u32> {
     tiers(members, &[1], 100).into_iter().flatten().collect()
 }
 
-use Place::{Ranked, Unranked};
+use NodePosition::{Ranked, Unranked};
 
 #[test]
-fn a_pod_that_goes_after_others_shares_their_tier_where_that_moves_nobody() {
+fn later_pod_shares_tier_if_no_other_pod_moves() {
     let members = [member("a", Ranked(-9), Some(1)), member("b", Ranked(-8), Some(1)), member("a", Ranked(-3), None)];
     assert_eq!(tiers_of(&members), [1, 1, 1]);
     let [one, other, coming] = members;
@@ -25,7 +25,7 @@ fn a_pod_that_goes_after_others_shares_their_tier_where_that_moves_nobody() {
 }
 
 #[test]
-fn a_pod_that_does_not_fit_raises_those_before_it_or_goes_on_top_while_it_is_young() {
+fn unfitting_pod_raises_others_or_takes_top_tier_if_new() {
     let members = [member("a", Ranked(-8), Some(1)), member("b", Ranked(-9), Some(1)), member("a", Ranked(-3), None)];
     assert_eq!(tiers_of(&members), [2, 1, 1]);
     let [one, other, coming] = members;
@@ -33,7 +33,7 @@ fn a_pod_that_does_not_fit_raises_those_before_it_or_goes_on_top_while_it_is_you
 }
 
 #[test]
-fn nodes_without_a_rank_are_alike() {
+fn unranked_nodes_are_interchangeable() {
     assert_eq!(tiers_of(&[member("a", Unranked, Some(1)), member("a", Unranked, None)]), [1, 2]);
     // The first pod's node just lost its rank, or the last pod's node just gained one. The other tiers are kept.
     let (a, b) = (|place, tier| member("a", place, Some(tier)), |tier| member("b", Unranked, Some(tier)));
@@ -42,7 +42,7 @@ fn nodes_without_a_rank_are_alike() {
 }
 
 #[test]
-fn pods_that_are_in_the_wrong_order_change_their_tiers_where_they_cannot_be_fitted_in() {
+fn misordered_pods_swap_tiers_if_they_cannot_fit() {
     // No tier between the first and second pod stays balanced with the other domain.
     let members = [
         member("a", Ranked(-9), Some(2)),
@@ -56,14 +56,14 @@ fn pods_that_are_in_the_wrong_order_change_their_tiers_where_they_cannot_be_fitt
 }
 
 #[test]
-fn a_young_pod_on_top_does_not_hold_the_others_to_its_tier() {
+fn new_pod_on_top_does_not_constrain_others() {
     let members =
         [young(member("a", Ranked(-3), Some(5))), member("a", Ranked(-2), Some(1)), member("a", Ranked(-9), None)];
     assert_eq!(tiers_of(&members), [5, 1, 3]);
 }
 
 #[test]
-fn of_those_in_the_wrong_order_as_few_as_possible_are_moved() {
+fn fewest_misordered_pods_are_moved() {
     let members = [
         member("a", Ranked(-9), Some(4)),
         member("a", Ranked(-2), Some(3)),
@@ -74,7 +74,7 @@ fn of_those_in_the_wrong_order_as_few_as_possible_are_moved() {
 }
 
 #[test]
-fn what_is_not_sound_is_numbered_anew() {
+fn invalid_tiers_are_renumbered() {
     let members = [member("a", Ranked(-9), Some(9)), member("a", Ranked(-9), Some(8)), member("b", Unranked, Some(7))];
     assert_eq!(tiers_of(&members), [9, 8, 7]);
     let members = [member("a", Ranked(-9), Some(7)), member("a", Ranked(-9), Some(8)), member("b", Unranked, Some(9))];
@@ -82,7 +82,7 @@ fn what_is_not_sound_is_numbered_anew() {
 }
 
 #[test]
-fn where_heights_do_not_keep_all_constraints_the_order_itself_is_the_tiers() {
+fn deletion_order_is_used_if_heights_violate_constraints() {
     // By height, a2 would be deleted before b1, leaving two pods on b1 and none on a2.
     let on = |node: &'static str, rank| Member {
         domains: vec![Some(&node[..1]), Some(node)],
@@ -94,7 +94,7 @@ fn where_heights_do_not_keep_all_constraints_the_order_itself_is_the_tiers() {
 }
 
 #[test]
-fn the_nearest_tiers_are_tried_wherever_the_height_lies() {
+fn nearest_tiers_are_tried_for_any_height() {
     assert_eq!(fit::nearest(3..=5, 4), [4, 3, 5]);
     assert_eq!(fit::nearest(3..=5, 90), [5, 4, 3]);
     assert_eq!(fit::nearest(40..=90, 1)[..2], [40, 41]);
@@ -104,7 +104,7 @@ fn the_nearest_tiers_are_tried_wherever_the_height_lies() {
 
 /// Each row has two domains by height, starting with the pod deleted last. A turn is a tier and an encoded rank.
 #[test]
-fn domains_are_level_where_each_pod_waits_for_those_above_it() {
+fn domains_are_balanced_if_higher_pods_are_deleted_first() {
     let tier = |tier, low| Turn::Tier(Reverse(tier), low);
     let table = [
         ("by turns", vec![tier(1, 0), tier(2, 0)], vec![tier(1, -9), tier(2, -9)], true),
@@ -119,17 +119,17 @@ fn domains_are_level_where_each_pod_waits_for_those_above_it() {
     for (name, one, other, expected) in table {
         let mut columns = [one, other];
         columns.sort_by_key(|column| Reverse(column.len()));
-        assert_eq!(is_level(&columns, 1), expected, "{name}");
+        assert_eq!(is_balanced(&columns, 1), expected, "{name}");
         columns.swap(0, 1);
         if columns[0].len() == columns[1].len() {
-            assert_eq!(is_level(&columns, 1), expected, "{name}");
+            assert_eq!(is_balanced(&columns, 1), expected, "{name}");
         }
     }
 }
 
 #[test]
-fn a_greater_skew_allows_more() {
+fn larger_max_skew_allows_more_orders() {
     let tier = |tier| Turn::Tier(Reverse(tier), 0);
     let columns = [vec![tier(1), tier(2), tier(3)], vec![tier(5)]];
-    assert_eq!([1, 2, 3].map(|max_skew| is_level(&columns, max_skew)), [false, false, true]);
+    assert_eq!([1, 2, 3].map(|max_skew| is_balanced(&columns, max_skew)), [false, false, true]);
 }

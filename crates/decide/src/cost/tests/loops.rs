@@ -45,10 +45,10 @@ fn scale_down(world: &mut World, set: &str, count: usize) -> usize {
 
 fn three_zones(nodes: [usize; 3], spread: bool) -> World {
     let zones: Vec<_> = ["a", "b", "c"].into_iter().zip(nodes).filter(|zone| zone.1 > 0).collect();
-    let mut world = World::of(&zones);
+    let mut world = World::with_zones(&zones);
     world.pass();
     for name in ["web", "api"] {
-        let constraints = if spread { vec![over(ZONE, 1)] } else { Vec::new() };
+        let constraints = if spread { vec![spread_constraint(ZONE, 1)] } else { Vec::new() };
         world.sets.push(SetView { constraints, ..set(name, 100) });
     }
     world
@@ -58,7 +58,7 @@ proptest! {
     #![proptest_config(runner(60))]
 
     #[test]
-    fn a_cluster_that_only_shrinks_hardly_changes_its_order(
+    fn shrinking_cluster_rarely_changes_order(
         nodes in [1..4_usize, 1..4, 1..4],
         spread: bool,
         web in 3..25_usize,
@@ -84,7 +84,7 @@ proptest! {
     }
 
     #[test]
-    fn a_workload_that_goes_up_and_down_comes_to_rest(
+    fn oscillating_workload_converges(
         nodes in [1..4_usize, 0..4, 0..4],
         spread: bool,
         web in 3..20_usize,

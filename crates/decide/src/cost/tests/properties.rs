@@ -21,14 +21,14 @@ type AnyNode = (usize, i64, u8);
 type AnyPod = (usize, usize, CostOwner, u8, i32);
 
 fn cost_owner() -> impl Strategy<Value = CostOwner> {
-    let any_value = prop_oneof![-BOUND..=0, any::<i32>()];
+    let any_value = prop_oneof![-MAX_COST_MAGNITUDE..=0, any::<i32>()];
     prop_oneof![
         4 => Just(CostOwner::Absent),
         3 => any_value.clone().prop_map(CostOwner::Ours),
         1 => any_value.clone().prop_map(CostOwner::Stripped),
         1 => (0..100, any::<bool>()).prop_map(|(value, replaced)| CostOwner::Theirs { value, replaced }),
         1 => Just(CostOwner::GivenUp),
-        1 => (-100..100).prop_map(CostOwner::OtherPart),
+        1 => (-100..100).prop_map(CostOwner::Handover),
     ]
 }
 
@@ -40,10 +40,10 @@ fn priority() -> impl Strategy<Value = i32> {
 fn set_kind() -> impl Strategy<Value = (i32, Vec<Constraint>)> {
     let constraints = prop_oneof![
         3 => Just(vec![]),
-        3 => (1..3).prop_map(|skew| vec![over(ZONE, skew)]),
-        1 => Just(vec![over(ZONE, 1), over(HOSTNAME, 2)]),
-        1 => Just(vec![over(HOSTNAME, 1)]),
-        1 => Just(vec![Constraint { hard: false, ..over(ZONE, 1) }]),
+        3 => (1..3).prop_map(|skew| vec![spread_constraint(ZONE, skew)]),
+        1 => Just(vec![spread_constraint(ZONE, 1), spread_constraint(HOSTNAME, 2)]),
+        1 => Just(vec![spread_constraint(HOSTNAME, 1)]),
+        1 => Just(vec![Constraint { hard: false, ..spread_constraint(ZONE, 1) }]),
     ];
     (prop_oneof![9 => Just(20), 1 => Just(1)], constraints)
 }
@@ -67,7 +67,7 @@ fn build(
     max_nodes: usize,
     span_zones: bool,
 ) -> World {
-    let mut world = World::of(&[]);
+    let mut world = World::with_zones(&[]);
     world.options = Options { max_nodes, span_zones, ..Options::default() };
     for (at, (zone, minutes, bend)) in nodes.iter().enumerate() {
         let name = format!("n{at:02}");
@@ -76,8 +76,8 @@ fn build(
         match bend {
             0 => facts.node.unschedulable = true,
             1 => facts.drifted = true,
-            2 => facts.keep = Some(Keep::DoNotDisrupt),
-            3 => facts.stood_down = true,
+            2 => facts.keep = Some(KeepReason::DoNotDisrupt),
+            3 => facts.paused = true,
             4 => facts.topology = Arc::default(),
             _ => {}
         }
@@ -126,7 +126,7 @@ fn empty_to_karpenter(world: &World, cost: impl Fn(usize) -> i32) -> BTreeSet<&s
 
 /// Formats the decisions by pod name instead of by index.
 fn by_name(world: &World) -> String {
-    let looked = world.look();
+    let looked = world.dry_run();
     let name = |at: usize| &world.pods[at].name;
     let desired: BTreeMap<_, _> = looked.desired.iter().enumerate().map(|(at, value)| (name(at), value)).collect();
     let writes: BTreeSet<_> = looked.writes.iter().map(|at| name(*at)).collect();
@@ -153,23 +153,23 @@ proptest! {
     #![proptest_config(runner(600))]
 
     #[test]
-    fn no_value_goes_beyond_the_bound_and_karpenter_takes_no_node_for_empty_because_of_one(world in world()) {
-        let looked = world.look();
+    fn values_are_bounded_and_never_make_a_node_look_empty(world in world()) {
+        let looked = world.dry_run();
         for (at, value) in looked.desired.iter().enumerate().filter(|(at, _)| world.pods[*at].is_active()) {
             if let Some(value) = value {
-                prop_assert!((-BOUND..0).contains(value), "{value}");
+                prop_assert!((-MAX_COST_MAGNITUDE..0).contains(value), "{value}");
                 prop_assert!(world.pods[at].node.is_some());
             }
         }
         // Foreign values are present in both cases.
-        let is_open = |at: usize| world.pods[at].cost_owner.is_open();
+        let is_open = |at: usize| world.pods[at].cost_owner.is_writable();
         let without = |at: usize| if is_open(at) { 0 } else { world.pods[at].cost_owner.effective() };
         let with = |at: usize| looked.desired[at].filter(|_| is_open(at)).unwrap_or(without(at));
         prop_assert_eq!(empty_to_karpenter(&world, with), empty_to_karpenter(&world, without));
     }
 
     #[test]
-    fn the_order_in_which_things_are_listed_changes_nothing(
+    fn input_order_does_not_affect_result(
         world in world(),
         keys in vec(any::<u32>(), 70),
     ) {
@@ -182,8 +182,8 @@ proptest! {
     }
 
     #[test]
-    fn a_cluster_that_is_as_it_ought_to_be_is_not_written_to(world in world(), hours in 0..3_i64) {
-        let mut world = world.at_rest();
+    fn converged_cluster_needs_no_writes(world in world(), hours in 0..3_i64) {
+        let mut world = world.converged();
         prop_assert_eq!(world.pass(), BTreeSet::new());
         // New objects settle once. After that, time changes nothing.
         world.now += SignedDuration::from_hours(1);
@@ -194,8 +194,8 @@ proptest! {
     }
 
     #[test]
-    fn a_node_that_becomes_protected_costs_its_own_pods_only(world in world(), which in 0..14_usize) {
-        let mut world = plain(world).at_rest();
+    fn protecting_a_node_rewrites_only_its_pods(world in world(), which in 0..14_usize) {
+        let mut world = plain(world).converged();
         // A freed slot could be given to another node if more than a fifth of the slots were already free.
         world.options.max_nodes = 50;
         world.pass();
@@ -206,7 +206,7 @@ proptest! {
             pod.node.as_deref() == Some(node) && matches!(pod.cost_owner, CostOwner::Ours(_)) && pod.is_active()
         };
         let own: BTreeSet<_> = world.pods.iter().filter(|pod| valued(pod)).map(|pod| pod.name.to_string()).collect();
-        world.node(node).keep = Some(Keep::DoNotDisrupt);
+        world.node(node).keep = Some(KeepReason::DoNotDisrupt);
         let written = world.pass();
         // Arbitrary values can exhaust an end of the range.
         if world.last.as_ref().is_some_and(|last| last.renumbered == 0) {
@@ -215,13 +215,13 @@ proptest! {
     }
 
     #[test]
-    fn a_node_that_comes_costs_none_but_its_own_pods(
+    fn adding_a_node_rewrites_only_its_pods(
         world in world(),
         zone in 0..3_usize,
         pods in 0..6_usize,
         old: bool,
     ) {
-        let mut world = world.at_rest();
+        let mut world = world.converged();
         let created = after(if old { -10_000 } else { 0 });
         world.nodes.insert("m".into(), NodeFacts { created, ..node("m", ZONES[zone]) });
         let plain_set = world.sets.iter().position(|set| set.constraints.is_empty());
@@ -241,14 +241,14 @@ proptest! {
     }
 
     #[test]
-    fn a_node_whose_number_of_pods_changes_moves_alone_or_one_with_fewer_does(
+    fn pod_count_change_moves_at_most_one_node(
         world in world(),
         which in 0..14_usize,
         more in 1..30_usize,
     ) {
         let mut world = plain(world);
         world.options.max_nodes = 50;
-        let mut world = world.at_rest();
+        let mut world = world.converged();
         let before = world.last.clone().unwrap();
         let ranked: Vec<String> = world.order().into_iter().map(str::to_owned).collect();
         prop_assume!(!ranked.is_empty());
@@ -276,19 +276,19 @@ proptest! {
     }
 
     #[test]
-    fn a_scale_down_keeps_every_constraint_wherever_all_pods_may_be_steered(world in world()) {
+    fn scale_down_keeps_constraints_if_all_pods_are_managed(world in world()) {
         let mut world = world;
         for pod in &mut world.pods {
             pod.priority = 0;
             pod.cost_owner = match pod.cost_owner {
-                CostOwner::Theirs { .. } | CostOwner::GivenUp | CostOwner::OtherPart(_) => CostOwner::Absent,
+                CostOwner::Theirs { .. } | CostOwner::GivenUp | CostOwner::Handover(_) => CostOwner::Absent,
                 other => other,
             };
         }
         for node in world.nodes.values_mut() {
-            node.stood_down = false;
+            node.paused = false;
         }
-        let world = world.at_rest();
+        let world = world.converged();
         for set in &world.sets {
             for constraint in set.constraints.iter().filter(|constraint| set.replicas > 1 && constraint.hard) {
                 check_spread(&world, &set.name, constraint)?;
@@ -297,11 +297,11 @@ proptest! {
     }
 
     #[test]
-    fn within_a_domain_nodes_empty_in_the_order_of_their_ranks(
+    fn nodes_in_a_domain_empty_in_rank_order(
         world in world(),
         binds in vec((0..5_usize, 0..14_usize), 0..8),
     ) {
-        let mut world = world.at_rest();
+        let mut world = world.converged();
         for (set, on) in binds {
             let (set, node) = (format!("s{}", set % world.sets.len()), format!("n{:02}", on % world.nodes.len()));
             world.bind(&set, &node);
@@ -309,14 +309,14 @@ proptest! {
         }
         world.ready();
         world.now += SignedDuration::from_hours(1);
-        let world = world.at_rest();
-        let ranking = world.look().ranking;
+        let world = world.converged();
+        let ranking = world.dry_run().ranking;
         for set in &world.sets {
             let [constraint] = &set.constraints[..] else { continue };
             let mut last: BTreeMap<&str, (i32, &str)> = BTreeMap::new();
             for at in world.removal(&set.name) {
                 let pod = &world.pods[at];
-                let (CostOwner::Ours(_), true, Some(node)) = (pod.cost_owner, pod.serves(), pod.node.as_deref()) else {
+                let (CostOwner::Ours(_), true, Some(node)) = (pod.cost_owner, pod.is_serving(), pod.node.as_deref()) else {
                     continue;
                 };
                 let Some(domain) = world.nodes.get(node).and_then(|facts| facts.topology.get(&*constraint.key)) else {
@@ -332,12 +332,12 @@ proptest! {
     }
 
     #[test]
-    fn a_value_at_the_bind_is_final(world in world(), binds in vec((0..5_usize, 0..14_usize), 1..8)) {
-        let mut world = world.at_rest();
+    fn value_set_at_bind_is_final(world in world(), binds in vec((0..5_usize, 0..14_usize), 1..8)) {
+        let mut world = world.converged();
         for (set, on) in binds {
             let set = format!("s{}", set % world.sets.len());
             let node = format!("n{:02}", on % world.nodes.len());
-            let order = world.look().ranking;
+            let order = world.dry_run().ranking;
             let at = world.bind(&set, &node);
             let name = world.pods[at].name.to_string();
             let written = world.pass();
@@ -358,14 +358,15 @@ fn check_spread(world: &World, set: &str, constraint: &Constraint) -> Result<(),
     let is_out = |at: &usize| world.pods[*at].is_down(&world.options, world.now) || world.pods[*at].node.is_none();
     let mut order = world.removal(set);
     order.retain(|at| !is_out(at));
-    let starting = order.iter().filter(|at| !world.pods[**at].serves()).count();
+    let starting = order.iter().filter(|at| !world.pods[**at].is_serving()).count();
     let mut world = world.clone();
     for at in 0..world.pods.len() {
         if !order.contains(&at) {
             world.pods[at].set = None;
         }
     }
-    let by_value = |at: &usize| matches!(world.pods[*at].cost_owner, CostOwner::Ours(_)) || !world.pods[*at].serves();
+    let by_value =
+        |at: &usize| matches!(world.pods[*at].cost_owner, CostOwner::Ours(_)) || !world.pods[*at].is_serving();
     let valued = order.iter().take_while(|at| by_value(at)).count();
     let skews = world.skews(set, &constraint.key, &order[..valued]);
     let limit = skews[0].max(constraint.max_skew as usize) + starting;

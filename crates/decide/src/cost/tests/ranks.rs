@@ -10,24 +10,24 @@ use crate::testing::after;
 fn cluster(pods: &[usize]) -> World {
     let nodes: Vec<_> = (1..=pods.len()).map(|at| format!("a{at}")).collect();
     let pods: Vec<_> = nodes.iter().map(String::as_str).zip(pods.iter().copied()).collect();
-    World::of(&[("a", pods.len())]).with(set("web", 10_000), &pods)
+    World::with_zones(&[("a", pods.len())]).with(set("web", 10_000), &pods)
 }
 
 fn protection(world: &World, node: &str) -> Option<Protection> {
-    match world.look().ranking.verdict(node)? {
+    match world.dry_run().ranking.verdict(node)? {
         Verdict::Protected(protection) => Some(protection.clone()),
         _ => None,
     }
 }
 
 #[test]
-fn fewer_pods_go_first_and_then_the_name_decides() {
+fn nodes_rank_by_pod_count_then_name() {
     let world = cluster(&[9, 3, 5, 3]).settled();
     assert_eq!(world.order(), ["a2", "a4", "a3", "a1"]);
 }
 
 #[test]
-fn nodes_that_are_going_come_first_and_then_drifted_ones() {
+fn draining_nodes_rank_before_drifted_nodes() {
     let mut world = cluster(&[1, 9, 9, 9, 9]);
     world.node("a2").node.unschedulable = true;
     world.node("a3").node.taints = vec!["ToBeDeletedByClusterAutoscaler".into()];
@@ -37,25 +37,29 @@ fn nodes_that_are_going_come_first_and_then_drifted_ones() {
 }
 
 #[test]
-fn a_node_that_is_to_stay_gets_no_rank_whatever_else_it_is() {
-    type Bend = fn(&mut World);
+fn protected_node_is_never_ranked() {
+    type Mutation = fn(&mut World);
     let kept = |keep| Protection::Node(keep);
-    let table: [(&str, Bend, Protection); 9] = [
-        ("the node", |world| world.node("a1").keep = Some(Keep::DoNotDisrupt), kept(Keep::DoNotDisrupt)),
+    let table: [(&str, Mutation, Protection); 9] = [
+        ("the node", |world| world.node("a1").keep = Some(KeepReason::DoNotDisrupt), kept(KeepReason::DoNotDisrupt)),
         (
             "cordoned as well",
             |world| {
-                world.node("a1").keep = Some(Keep::DoNotDisrupt);
+                world.node("a1").keep = Some(KeepReason::DoNotDisrupt);
                 world.node("a1").node.unschedulable = true;
             },
-            kept(Keep::DoNotDisrupt),
+            kept(KeepReason::DoNotDisrupt),
         ),
         (
             "the autoscaler",
-            |world| world.node("a1").keep = Some(Keep::ScaleDownDisabled),
-            kept(Keep::ScaleDownDisabled),
+            |world| world.node("a1").keep = Some(KeepReason::ScaleDownDisabled),
+            kept(KeepReason::ScaleDownDisabled),
         ),
-        ("the pool's", |world| world.node("a1").keep = Some(Keep::ConsolidationOff), kept(Keep::ConsolidationOff)),
+        (
+            "the pool's",
+            |world| world.node("a1").keep = Some(KeepReason::ConsolidationOff),
+            kept(KeepReason::ConsolidationOff),
+        ),
         (
             "of another pool",
             |world| {
@@ -65,7 +69,7 @@ fn a_node_that_is_to_stay_gets_no_rank_whatever_else_it_is() {
             Protection::OtherPool,
         ),
         ("of no pool", |world| world.options.pools = Some(["spot".into()].into()), Protection::OtherPool),
-        ("paused", |world| world.node("a1").stood_down = true, Protection::StoodDown),
+        ("paused", |world| world.node("a1").paused = true, Protection::StoodDown),
         (
             "a pod",
             |world| world.pods[0].hold = Some(PodHold::DoNotDisrupt),
@@ -81,22 +85,22 @@ fn a_node_that_is_to_stay_gets_no_rank_whatever_else_it_is() {
         let mut world = cluster(&[2, 2]);
         bend(&mut world);
         assert_eq!(protection(&world, "a1"), Some(expected), "{name}");
-        assert!(world.look().desired[..2].iter().all(Option::is_none), "{name}");
+        assert!(world.dry_run().desired[..2].iter().all(Option::is_none), "{name}");
     }
 }
 
 #[test]
-fn consolidation_that_is_off_does_not_keep_a_node_that_goes_anyway() {
+fn consolidation_off_does_not_protect_node_being_removed() {
     for bend in [|node: &mut NodeFacts| node.drifted = true, |node: &mut NodeFacts| node.node.unschedulable = true] {
         let mut world = cluster(&[2, 2]);
-        world.node("a1").keep = Some(Keep::ConsolidationOff);
+        world.node("a1").keep = Some(KeepReason::ConsolidationOff);
         bend(world.node("a1"));
         assert_eq!(protection(&world, "a1"), None);
     }
 }
 
 #[test]
-fn a_budget_that_is_used_up_for_a_moment_takes_no_rank_away() {
+fn briefly_exhausted_budget_keeps_rank() {
     let mut world = cluster(&[2, 2]).settled();
     world.pods[0].blocked_since = Some(world.now);
     assert_eq!(world.pass().len(), 0);
@@ -112,7 +116,7 @@ fn a_budget_that_is_used_up_for_a_moment_takes_no_rank_away() {
 }
 
 #[test]
-fn pods_that_go_with_their_node_and_pods_that_are_gone_do_not_count() {
+fn immovable_and_terminating_pods_are_not_counted() {
     let mut world = cluster(&[4, 2]);
     for at in 0..3 {
         world.pods[at].movable = false;
@@ -128,7 +132,7 @@ fn pods_that_go_with_their_node_and_pods_that_are_gone_do_not_count() {
 }
 
 #[test]
-fn a_node_keeps_its_place_until_it_is_clearly_fuller_than_one_behind_it() {
+fn node_keeps_position_until_clearly_fuller() {
     let mut world = cluster(&[8, 8, 8]).settled();
     let ranks: Vec<_> = ["a1", "a2", "a3"].map(|node| world.last.as_ref().unwrap().rank_of(node)).into();
     for _ in 0..4 {
@@ -151,7 +155,7 @@ fn a_node_keeps_its_place_until_it_is_clearly_fuller_than_one_behind_it() {
 }
 
 #[test]
-fn of_two_nodes_in_the_wrong_order_the_one_with_fewer_pods_moves() {
+fn misordered_node_with_fewer_pods_moves() {
     let mut world = cluster(&[2, 3]).settled();
     for _ in 0..9 {
         world.bind("web", "a1");
@@ -161,7 +165,7 @@ fn of_two_nodes_in_the_wrong_order_the_one_with_fewer_pods_moves() {
 }
 
 #[test]
-fn a_node_that_comes_goes_to_the_end_until_it_has_settled() {
+fn new_node_ranks_last_until_settled() {
     let mut world = cluster(&[8, 9, 9]).settled();
     world.nodes.insert("a0".into(), NodeFacts { created: world.now, ..node("a0", "a") });
     assert_eq!(world.pass().len(), 0);
@@ -176,7 +180,7 @@ fn a_node_that_comes_goes_to_the_end_until_it_has_settled() {
 }
 
 #[test]
-fn a_node_that_comes_and_fills_is_written_by_nothing_but_its_binds() {
+fn new_node_that_fills_needs_no_writes_after_binding() {
     let mut world = cluster(&[8, 9, 9]).settled();
     world.nodes.insert("a0".into(), NodeFacts { created: world.now, ..node("a0", "a") });
     for _ in 0..9 {
@@ -188,7 +192,7 @@ fn a_node_that_comes_and_fills_is_written_by_nothing_but_its_binds() {
 }
 
 #[test]
-fn no_more_nodes_are_ranked_than_may_be_and_the_emptiest_are() {
+fn emptiest_nodes_are_ranked_up_to_max_nodes() {
     let mut world = cluster(&[5, 4, 3, 2, 1]);
     world.options.max_nodes = 3;
     assert_eq!(world.clone().settled().order(), ["a5", "a4", "a3"]);
@@ -197,7 +201,7 @@ fn no_more_nodes_are_ranked_than_may_be_and_the_emptiest_are() {
 }
 
 #[test]
-fn empty_nodes_take_only_places_that_are_free() {
+fn empty_nodes_take_only_free_slots() {
     let mut world = cluster(&[0, 4, 3, 0, 0]);
     world.options.max_nodes = 3;
     assert_eq!(world.clone().settled().order(), ["a1", "a3", "a2"]);
@@ -206,14 +210,14 @@ fn empty_nodes_take_only_places_that_are_free() {
 }
 
 #[test]
-fn a_ranked_node_that_becomes_protected_costs_its_own_pods_only() {
+fn protecting_a_ranked_node_rewrites_only_its_pods() {
     let mut world = cluster(&[30; 100]).settled();
     assert_eq!(world.order().len(), 50);
     assert_eq!(world.pass().len(), 0);
     let chosen = world.order()[7].to_owned();
     let own: std::collections::BTreeSet<_> =
         world.pods.iter().filter(|pod| pod.node.as_deref() == Some(&chosen)).map(|pod| pod.name.to_string()).collect();
-    world.node(&chosen).keep = Some(Keep::DoNotDisrupt);
+    world.node(&chosen).keep = Some(KeepReason::DoNotDisrupt);
     assert_eq!(world.pass(), own);
     assert_eq!(world.values("web", &chosen), [0; 0]);
     world.node(&chosen).keep = None;
@@ -221,16 +225,16 @@ fn a_ranked_node_that_becomes_protected_costs_its_own_pods_only() {
 }
 
 #[test]
-fn free_places_are_given_away_when_a_fifth_is_free_or_to_a_clearly_emptier_node() {
+fn slots_refill_at_a_fifth_free_or_for_clearly_emptier_node() {
     let mut world = cluster(&[30; 100]).settled();
     let chosen: Vec<String> = world.order().into_iter().map(str::to_owned).collect();
     for (count, node) in chosen.iter().enumerate().take(11) {
         assert_eq!(world.order().len(), 50 - count);
-        world.node(node).keep = Some(Keep::DoNotDisrupt);
+        world.node(node).keep = Some(KeepReason::DoNotDisrupt);
         world.pass();
     }
     assert_eq!(world.order().len(), 50, "the eleventh makes more than a fifth");
-    world.node(&chosen[20]).keep = Some(Keep::DoNotDisrupt);
+    world.node(&chosen[20]).keep = Some(KeepReason::DoNotDisrupt);
     world.pass();
     let mut world = world.with(set("small", 9), &[]);
     world.nodes.insert("b1".into(), node("b1", "b"));
@@ -240,7 +244,7 @@ fn free_places_are_given_away_when_a_fifth_is_free_or_to_a_clearly_emptier_node(
 }
 
 #[test]
-fn all_ranks_are_found_on_the_pods() {
+fn ranks_are_recovered_from_pod_values() {
     let mut world = cluster(&[9, 3, 5, 3, 30, 12, 12, 12]).settled();
     for _ in 0..2 {
         world.bind("web", "a2");
@@ -253,16 +257,16 @@ fn all_ranks_are_found_on_the_pods() {
 }
 
 #[test]
-fn values_that_are_half_written_are_finished_and_not_begun_anew() {
+fn partly_written_rank_is_completed() {
     let mut world = cluster(&[8, 8, 8]).settled();
     for _ in 0..9 {
         world.run("web", "a1");
     }
-    let looked = world.look();
+    let looked = world.dry_run();
     assert_eq!(looked.writes.len(), 17, "a1 is to move");
     let rank = looked.ranking.rank_of("a1");
     for (done, at) in looked.writes.iter().enumerate() {
-        let again = world.look();
+        let again = world.dry_run();
         assert_eq!((again.writes.len(), again.ranking.rank_of("a1")), (17 - done, rank), "{done}");
         world.pods[*at].cost_owner = CostOwner::Ours(looked.desired[*at].unwrap());
     }
@@ -270,7 +274,7 @@ fn values_that_are_half_written_are_finished_and_not_begun_anew() {
 }
 
 #[test]
-fn two_nodes_of_one_rank_are_told_apart_where_fewer_values_say_so() {
+fn duplicate_rank_is_changed_on_node_with_fewer_values() {
     let mut world = cluster(&[3, 2, 4]).settled();
     let rank = world.last.as_ref().unwrap().rank_of("a1").unwrap();
     for at in 3..5 {
@@ -281,11 +285,11 @@ fn two_nodes_of_one_rank_are_told_apart_where_fewer_values_say_so() {
 }
 
 #[test]
-fn what_changed_is_told_by_node() {
+fn changed_since_lists_changed_nodes() {
     let mut world = cluster(&[3, 3, 3]).settled();
     let before = world.last.clone().unwrap();
-    assert_eq!(before.neighbours("a2"), (Some("a1"), Some("a3")));
-    world.node("a2").keep = Some(Keep::DoNotDisrupt);
+    assert_eq!(before.neighbors("a2"), (Some("a1"), Some("a3")));
+    world.node("a2").keep = Some(KeepReason::DoNotDisrupt);
     world.nodes.insert("a4".into(), node("a4", "a"));
     world.pass();
     let after = world.last.as_ref().unwrap();
@@ -295,7 +299,7 @@ fn what_changed_is_told_by_node() {
 }
 
 #[test]
-fn of_nodes_without_a_rank_only_those_change_where_belay_stands_down() {
+fn unranked_node_changes_only_on_pause_or_resume() {
     let mut world = cluster(&[3, 3]);
     world.options.max_nodes = 1;
     let mut world = world.settled();
@@ -306,8 +310,8 @@ fn of_nodes_without_a_rank_only_those_change_where_belay_stands_down() {
         world.pass();
         world.last.as_ref().unwrap().changed_since(&before).len()
     };
-    assert_eq!(changed_by(|node| node.keep = Some(Keep::DoNotDisrupt)), 0, "the pods' values are unaffected");
+    assert_eq!(changed_by(|node| node.keep = Some(KeepReason::DoNotDisrupt)), 0, "the pods' values are unaffected");
     assert_eq!(changed_by(|node| node.keep = None), 0);
-    assert_eq!(changed_by(|node| node.stood_down = true), 1);
-    assert_eq!(changed_by(|node| node.stood_down = false), 1);
+    assert_eq!(changed_by(|node| node.paused = true), 1);
+    assert_eq!(changed_by(|node| node.paused = false), 1);
 }

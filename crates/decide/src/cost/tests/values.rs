@@ -6,7 +6,7 @@ use crate::testing::after;
 use crate::view::PodPhase;
 
 fn spread(name: &str, replicas: i32) -> SetView {
-    SetView { constraints: vec![over(ZONE, 1)], ..set(name, replicas) }
+    SetView { constraints: vec![spread_constraint(ZONE, 1)], ..set(name, replicas) }
 }
 
 /// Returns the node of each pod, in the order in which a scale-down deletes the pods.
@@ -17,7 +17,7 @@ fn nodes_in_turn(world: &World, set: &str) -> Vec<String> {
 
 #[test]
 fn a_scale_down_empties_one_node_after_the_other() {
-    let mut world = World::of(&[("a", 3)]).with(set("web", 9), &[("a1", 3), ("a2", 3), ("a3", 3)]).settled();
+    let mut world = World::with_zones(&[("a", 3)]).with(set("web", 9), &[("a1", 3), ("a2", 3), ("a3", 3)]).settled();
     world.remove("web", 3);
     assert_eq!(world.placement("web"), [("a2", 3), ("a3", 3)].into());
     assert_eq!(world.pass().len(), 0);
@@ -30,18 +30,18 @@ fn a_scale_down_empties_one_node_after_the_other() {
 
 #[test]
 fn every_pod_on_a_node_has_its_rank() {
-    let world = World::of(&[("a", 2)]).with(set("web", 4), &[("a1", 1), ("a2", 2)]).settled();
+    let world = World::with_zones(&[("a", 2)]).with(set("web", 4), &[("a1", 1), ("a2", 2)]).settled();
     let rank = |node| world.last.as_ref().unwrap().rank_of(node).unwrap();
     assert_eq!(world.values("web", "a1"), [rank("a1")]);
     assert_eq!(world.values("web", "a2"), [rank("a2"); 2]);
 }
 
 #[test]
-fn a_set_whose_pods_are_not_to_be_steered_gets_no_values() {
-    type Bend = fn(&mut World);
-    let table: [(&str, Bend, Option<Withheld>); 4] = [
+fn skipped_set_gets_no_values() {
+    type Mutation = fn(&mut World);
+    let table: [(&str, Mutation, Option<Withheld>); 4] = [
         ("plain", |_| {}, None),
-        ("paused", |world| world.sets[0].stood_down = true, Some(Withheld::StoodDown)),
+        ("paused", |world| world.sets[0].paused = true, Some(Withheld::StoodDown)),
         (
             "a negative foreign value",
             |world| world.pods[1].cost_owner = CostOwner::Theirs { value: -1, replaced: false },
@@ -54,11 +54,11 @@ fn a_set_whose_pods_are_not_to_be_steered_gets_no_values() {
         ),
     ];
     for (name, bend, expected) in table {
-        let mut world = World::of(&[("a", 2)]).with(set("web", 4), &[("a1", 2), ("a2", 2)]);
+        let mut world = World::with_zones(&[("a", 2)]).with(set("web", 4), &[("a1", 2), ("a2", 2)]);
         bend(&mut world);
         let pods: Vec<&CostPod> = world.pods.iter().collect();
         assert_eq!(withheld(&world.sets[0], &pods), expected, "{name}");
-        let looked = world.look();
+        let looked = world.dry_run();
         assert_eq!(looked.desired.iter().all(Option::is_none), expected.is_some(), "{name}");
         assert_eq!(looked.desired[3].is_none(), expected.is_some(), "{name}");
     }
@@ -67,25 +67,25 @@ fn a_set_whose_pods_are_not_to_be_steered_gets_no_values() {
 #[test]
 fn a_set_of_one_pod_or_none_gets_no_values() {
     for (replicas, pods, expected) in [(0, 0, true), (0, 1, true), (1, 1, true), (2, 1, false), (1, 2, false)] {
-        let mut world = World::of(&[("a", 1)]).with(set("web", replicas), &[("a1", pods)]);
+        let mut world = World::with_zones(&[("a", 1)]).with(set("web", replicas), &[("a1", pods)]);
         // Terminating pods are not counted.
         let ending = world.run("web", "a1");
         world.pods[ending].terminating = true;
         let seen: Vec<&CostPod> = world.pods.iter().collect();
         let why = withheld(&world.sets[0], &seen);
         assert_eq!(why, expected.then_some(Withheld::SinglePod), "{replicas}, {pods}");
-        assert_eq!(world.look().writes.is_empty(), replicas < 2, "{replicas}, {pods}");
+        assert_eq!(world.dry_run().writes.is_empty(), replicas < 2, "{replicas}, {pods}");
     }
 }
 
 #[test]
-fn no_value_is_taken_off_while_a_set_shrinks_and_all_that_ought_to_go_are_once_it_has() {
+fn values_are_removed_only_after_scale_down_finishes() {
     for (replicas, written) in [(0, 0), (1, 1), (2, 2), (3, 3)] {
-        let mut world = World::of(&[("a", 2)]).with(set("web", 6), &[("a1", 3), ("a2", 3)]).settled();
+        let mut world = World::with_zones(&[("a", 2)]).with(set("web", 6), &[("a1", 3), ("a2", 3)]).settled();
         world.sets[0].replicas = replicas;
         // Removing values because the node lost its rank also waits.
         for node in ["a1", "a2"] {
-            world.node(node).keep = Some(Keep::DoNotDisrupt);
+            world.node(node).keep = Some(KeepReason::DoNotDisrupt);
         }
         for left in (replicas + 1..=6).rev() {
             assert_eq!(world.members("web").len() as i32, left);
@@ -98,14 +98,14 @@ fn no_value_is_taken_off_while_a_set_shrinks_and_all_that_ought_to_go_are_once_i
 }
 
 #[test]
-fn while_a_set_shrinks_another_value_is_written_and_a_new_one_and_none_stays_that_does_harm() {
-    let mut world = World::of(&[("a", 2)]).with(set("web", 8), &[("a1", 5), ("a2", 3)]).settled();
+fn scale_down_still_updates_values_and_removes_unsafe_ones() {
+    let mut world = World::with_zones(&[("a", 2)]).with(set("web", 8), &[("a1", 5), ("a2", 3)]).settled();
     world.sets[0].replicas = 2;
     world.pods[0].cost_owner = CostOwner::Ours(-7);
     world.pods[1].cost_owner = CostOwner::Absent;
     world.pods[2].priority = view::LOWEST_PRIORITY - 1;
-    world.pods[5].cost_owner = CostOwner::Ours(BOUND);
-    world.node("a2").keep = Some(Keep::DoNotDisrupt);
+    world.pods[5].cost_owner = CostOwner::Ours(MAX_COST_MAGNITUDE);
+    world.node("a2").keep = Some(KeepReason::DoNotDisrupt);
     let names = ["web-001", "web-002", "web-003", "web-006"].map(str::to_owned);
     assert_eq!(world.pass(), names.into());
     let rank = world.last.as_ref().and_then(|last| last.rank_of("a1"));
@@ -113,9 +113,9 @@ fn while_a_set_shrinks_another_value_is_written_and_a_new_one_and_none_stays_tha
 }
 
 #[test]
-fn a_pod_gets_no_value_that_is_not_to_have_one() {
-    type Bend = fn(&mut CostPod);
-    let table: [(&str, Bend, bool); 7] = [
+fn ineligible_pod_gets_no_value() {
+    type Mutation = fn(&mut CostPod);
+    let table: [(&str, Mutation, bool); 7] = [
         ("serving", |_| {}, true),
         ("starting", |pod| pod.readiness = Readiness::NotReady(Some(after(-9))), true),
         ("not bound", |pod| pod.node = None, false),
@@ -124,26 +124,27 @@ fn a_pod_gets_no_value_that_is_not_to_have_one() {
         ("finished", |pod| pod.phase = PodPhase::Succeeded, false),
         ("priority too low for Karpenter", |pod| pod.priority = view::LOWEST_PRIORITY - 1, false),
     ];
-    for constraints in [vec![], vec![over(ZONE, 1)]] {
+    for constraints in [vec![], vec![spread_constraint(ZONE, 1)]] {
         for (name, bend, expected) in table {
-            let mut world = World::of(&[("a", 2), ("b", 1)]).with(set("web", 3), &[("a1", 1), ("a2", 1), ("b1", 1)]);
+            let mut world =
+                World::with_zones(&[("a", 2), ("b", 1)]).with(set("web", 3), &[("a1", 1), ("a2", 1), ("b1", 1)]);
             world.sets[0].constraints.clone_from(&constraints);
             bend(&mut world.pods[0]);
-            assert_eq!(world.look().writes.contains(&0), expected, "{name}");
+            assert_eq!(world.dry_run().writes.contains(&0), expected, "{name}");
         }
     }
 }
 
 #[test]
-fn values_that_are_not_ours_stay_and_are_told_once() {
-    let mut world = World::of(&[("a", 2)]).with(set("web", 4), &[("a1", 2), ("a2", 2)]).settled();
+fn foreign_values_are_kept_and_reported_once() {
+    let mut world = World::with_zones(&[("a", 2)]).with(set("web", 4), &[("a1", 2), ("a2", 2)]).settled();
     world.pods[0].cost_owner = CostOwner::Theirs { value: 7, replaced: true };
     world.pods[1].cost_owner = CostOwner::GivenUp;
-    assert_eq!(world.look().writes, [0], "the record is given up, once");
+    assert_eq!(world.dry_run().writes, [0], "the record is given up, once");
     world.pass();
     assert_eq!(world.pods[0].cost_owner, CostOwner::Theirs { value: 7, replaced: false });
     assert_eq!(world.pass().len(), 0);
-    world.sets[0].stood_down = true;
+    world.sets[0].paused = true;
     world.pass();
     let cost_owner: Vec<_> = world.pods.iter().map(|pod| pod.cost_owner).collect();
     let theirs = CostOwner::Theirs { value: 7, replaced: false };
@@ -151,8 +152,8 @@ fn values_that_are_not_ours_stay_and_are_told_once() {
 }
 
 #[test]
-fn a_spread_set_is_taken_from_the_over_full_zone_and_from_its_first_node() {
-    let world = World::of(&[("a", 2), ("b", 1), ("c", 1)])
+fn spread_set_shrinks_from_first_node_of_fullest_zone() {
+    let world = World::with_zones(&[("a", 2), ("b", 1), ("c", 1)])
         .with(spread("web", 9), &[("a1", 3), ("a2", 1), ("b1", 2), ("c1", 2)])
         .settled();
     assert_eq!(world.order(), ["a2", "b1", "c1", "a1"]);
@@ -162,7 +163,7 @@ fn a_spread_set_is_taken_from_the_over_full_zone_and_from_its_first_node() {
 #[test]
 fn two_workloads_over_three_zones_keep_their_skew_down_to_one() {
     let pods = [("a1", 3), ("b1", 3), ("c1", 3)];
-    let world = World::of(&[("a", 1), ("b", 1), ("c", 1)]);
+    let world = World::with_zones(&[("a", 1), ("b", 1), ("c", 1)]);
     let mut world = world.with(spread("web", 9), &pods).with(spread("api", 9), &pods).settled();
     for set in ["web", "api"] {
         assert!(world.skews(set, ZONE, &world.removal(set)).iter().all(|skew| *skew <= 1));
@@ -177,54 +178,55 @@ fn two_workloads_over_three_zones_keep_their_skew_down_to_one() {
 }
 
 #[test]
-fn without_a_constraint_zones_count_only_where_that_is_asked_for() {
-    let mut world = World::of(&[("a", 1), ("b", 1)]).with(set("web", 4), &[("a1", 2), ("b1", 2)]);
+fn unconstrained_set_is_spread_only_with_span_zones() {
+    let mut world = World::with_zones(&[("a", 1), ("b", 1)]).with(set("web", 4), &[("a1", 2), ("b1", 2)]);
     assert_eq!(nodes_in_turn(&world.clone().settled(), "web"), ["a1", "a1", "b1", "b1"]);
     world.options.span_zones = true;
     assert_eq!(nodes_in_turn(&world.settled(), "web"), ["a1", "b1", "a1", "b1"]);
 }
 
 #[test]
-fn a_wish_to_keep_nodes_level_is_not_kept_and_a_demand_is() {
+fn hostname_constraint_is_honored_only_if_hard() {
     for (hard, expected) in [(false, ["a1", "a1", "a2", "a2"]), (true, ["a1", "a2", "a1", "a2"])] {
-        let mut world = World::of(&[("a", 2)]).with(set("web", 4), &[("a1", 2), ("a2", 2)]);
-        world.sets[0].constraints = vec![Constraint { hard, ..over(HOSTNAME, 1) }];
+        let mut world = World::with_zones(&[("a", 2)]).with(set("web", 4), &[("a1", 2), ("a2", 2)]);
+        world.sets[0].constraints = vec![Constraint { hard, ..spread_constraint(HOSTNAME, 1) }];
         assert_eq!(nodes_in_turn(&world.settled(), "web"), expected, "{hard}");
     }
 }
 
 #[test]
-fn a_wish_to_be_spread_over_zones_is_kept() {
-    let mut world = World::of(&[("a", 1), ("b", 1)]).with(set("web", 4), &[("a1", 2), ("b1", 2)]);
-    world.sets[0].constraints = vec![Constraint { hard: false, ..over(ZONE, 1) }];
+fn soft_zone_constraint_is_honored() {
+    let mut world = World::with_zones(&[("a", 1), ("b", 1)]).with(set("web", 4), &[("a1", 2), ("b1", 2)]);
+    world.sets[0].constraints = vec![Constraint { hard: false, ..spread_constraint(ZONE, 1) }];
     assert_eq!(nodes_in_turn(&world.settled(), "web"), ["a1", "b1", "a1", "b1"]);
 }
 
 #[test]
 fn on_a_protected_node_only_the_tier_is_written() {
     let pods = [("a1", 2), ("a2", 2), ("b1", 2)];
-    let mut world = World::of(&[("a", 2), ("b", 1)]).with(spread("web", 6), &pods);
-    world.node("a1").keep = Some(Keep::DoNotDisrupt);
+    let mut world = World::with_zones(&[("a", 2), ("b", 1)]).with(spread("web", 6), &pods);
+    world.node("a1").keep = Some(KeepReason::DoNotDisrupt);
     let world = world.settled();
     assert_eq!(world.values("web", "a1"), [-4096, -2048]);
     assert_eq!(nodes_in_turn(&world, "web"), ["a2", "a2", "b1", "a1", "b1", "a1"]);
 }
 
 #[test]
-fn on_a_node_that_is_left_to_another_controller_nothing_is_written() {
+fn paused_node_gets_no_values() {
     let pods = [("a1", 2), ("a2", 2), ("b1", 2)];
-    let mut world = World::of(&[("a", 2), ("b", 1)]).with(spread("web", 6), &pods).settled();
-    world.node("a1").stood_down = true;
+    let mut world = World::with_zones(&[("a", 2), ("b", 1)]).with(spread("web", 6), &pods).settled();
+    world.node("a1").paused = true;
     world.pass();
     assert_eq!(world.values("web", "a1"), [0; 0]);
     assert_eq!(world.values("web", "a2").len(), 2);
 }
 
 #[test]
-fn constraints_that_no_heights_keep_are_kept_by_the_order_itself() {
+fn constraints_hold_when_heights_are_insufficient() {
     for pods in [[("a1", 2), ("a2", 1), ("b1", 1), ("b2", 1)], [("a1", 1), ("a2", 2), ("b1", 2), ("b2", 1)]] {
-        let both = SetView { constraints: vec![over(ZONE, 1), over(HOSTNAME, 1)], ..set("web", 6) };
-        let world = World::of(&[("a", 2), ("b", 2)]).with(both, &pods).settled();
+        let both =
+            SetView { constraints: vec![spread_constraint(ZONE, 1), spread_constraint(HOSTNAME, 1)], ..set("web", 6) };
+        let world = World::with_zones(&[("a", 2), ("b", 2)]).with(both, &pods).settled();
         for key in [ZONE, HOSTNAME] {
             let skews = world.skews("web", key, &world.removal("web"));
             assert!(skews.iter().all(|skew| *skew <= 1), "{key}: {skews:?}");
@@ -233,8 +235,8 @@ fn constraints_that_no_heights_keep_are_kept_by_the_order_itself() {
 }
 
 #[test]
-fn among_pods_of_one_node_the_youngest_goes_first() {
-    let mut world = World::of(&[("a", 1), ("b", 1)]).with(spread("web", 4), &[("a1", 3), ("b1", 1)]);
+fn youngest_pod_on_a_node_is_deleted_first() {
+    let mut world = World::with_zones(&[("a", 1), ("b", 1)]).with(spread("web", 4), &[("a1", 3), ("b1", 1)]);
     world.pods[1].created = after(-1000);
     world.pods[2].created = after(-2000);
     let world = world.settled();
@@ -243,20 +245,20 @@ fn among_pods_of_one_node_the_youngest_goes_first() {
 }
 
 #[test]
-fn a_pod_that_is_on_its_way_out_is_not_written_to() {
-    let mut world = World::of(&[("a", 2)]).with(set("web", 4), &[("a1", 2), ("a2", 2)]).settled();
+fn inactive_pod_is_not_written() {
+    let mut world = World::with_zones(&[("a", 2)]).with(set("web", 4), &[("a1", 2), ("a2", 2)]).settled();
     world.pods[0].terminating = true;
     world.pods[0].cost_owner = CostOwner::Stripped(-9);
     world.pods[1].phase = PodPhase::Failed;
     world.pods[1].cost_owner = CostOwner::Theirs { value: -9, replaced: true };
-    world.sets[0].stood_down = true;
-    assert_eq!(world.look().writes, [2, 3]);
+    world.sets[0].paused = true;
+    assert_eq!(world.dry_run().writes, [2, 3]);
 }
 
 #[test]
-fn ours_end_where_taking_more_would_leave_a_zone_behind() {
+fn values_stop_where_deletions_would_exceed_skew() {
     let mut world =
-        World::of(&[("a", 1), ("b", 1), ("c", 1)]).with(spread("web", 9), &[("a1", 3), ("b1", 3), ("c1", 3)]);
+        World::with_zones(&[("a", 1), ("b", 1), ("c", 1)]).with(spread("web", 9), &[("a1", 3), ("b1", 3), ("c1", 3)]);
     for at in 0..3 {
         world.pods[at].cost_owner = CostOwner::Theirs { value: 10, replaced: false };
     }
@@ -265,8 +267,8 @@ fn ours_end_where_taking_more_would_leave_a_zone_behind() {
 }
 
 #[test]
-fn a_pod_that_has_been_down_for_long_is_not_counted_on() {
-    let mut world = World::of(&[("a", 2), ("b", 1)]).with(spread("web", 5), &[("a1", 1), ("a2", 2), ("b1", 2)]);
+fn long_unready_pod_is_ignored() {
+    let mut world = World::with_zones(&[("a", 2), ("b", 1)]).with(spread("web", 5), &[("a1", 1), ("a2", 2), ("b1", 2)]);
     let down = world.pods.iter_mut().find(|pod| pod.node.as_deref() == Some("a1")).unwrap();
     down.readiness = Readiness::NotReady(Some(after(-300)));
     let world = world.settled();
@@ -275,9 +277,9 @@ fn a_pod_that_has_been_down_for_long_is_not_counted_on() {
 }
 
 #[test]
-fn a_pod_that_is_down_keeps_its_tier_for_when_it_serves_again() {
+fn unready_pod_keeps_its_tier() {
     let pods = [("a1", 2), ("b1", 2)];
-    let mut world = World::of(&[("a", 1), ("b", 1)]).with(spread("web", 4), &pods).settled();
+    let mut world = World::with_zones(&[("a", 1), ("b", 1)]).with(spread("web", 4), &pods).settled();
     world.pods[0].readiness = Readiness::NotReady(Some(after(-300)));
     assert_eq!(world.pass().len(), 0);
     world.pods[0].readiness = Readiness::Ready(Some(after(0)));
@@ -285,9 +287,9 @@ fn a_pod_that_is_down_keeps_its_tier_for_when_it_serves_again() {
 }
 
 #[test]
-fn a_pod_that_is_bound_gets_its_value_then_and_is_not_written_again() {
-    for constraints in [vec![], vec![over(ZONE, 1)]] {
-        let mut world = World::of(&[("a", 1), ("b", 1), ("c", 1)]).with(set("web", 30), &[]);
+fn pod_gets_value_at_bind_and_is_not_rewritten() {
+    for constraints in [vec![], vec![spread_constraint(ZONE, 1)]] {
+        let mut world = World::with_zones(&[("a", 1), ("b", 1), ("c", 1)]).with(set("web", 30), &[]);
         world.sets[0].constraints = constraints;
         world.pass();
         for _ in 0..5 {
@@ -303,8 +305,8 @@ fn a_pod_that_is_bound_gets_its_value_then_and_is_not_written_again() {
 }
 
 #[test]
-fn nothing_is_stamped_over_what_somebody_else_set() {
-    let world = World::of(&[("a", 1)]).with(set("web", 3), &[("a1", 2)]).settled();
+fn at_bind_does_not_overwrite_foreign_value() {
+    let world = World::with_zones(&[("a", 1)]).with(set("web", 3), &[("a1", 2)]).settled();
     let context = ValueContext {
         nodes: &world.nodes,
         ranking: world.last.as_ref().unwrap(),
@@ -322,7 +324,7 @@ fn nothing_is_stamped_over_what_somebody_else_set() {
 #[test]
 fn a_set_with_more_pods_than_there_are_tiers_keeps_its_skew_too() {
     let pods = [("a1", 225), ("a2", 225), ("b1", 450), ("c1", 449)];
-    let world = World::of(&[("a", 2), ("b", 1), ("c", 1)]).with(spread("web", 2000), &pods);
+    let world = World::with_zones(&[("a", 2), ("b", 1), ("c", 1)]).with(spread("web", 2000), &pods);
     // A second ReplicaSet stores the ranks, because the values of a tall one do not encode them.
     let mut world = world.with(set("api", 8), &[("a1", 2), ("a2", 2), ("b1", 2), ("c1", 2)]).settled();
     assert!(world.skews("web", ZONE, &world.removal("web")).iter().all(|skew| *skew <= 1));
@@ -336,8 +338,8 @@ fn a_set_with_more_pods_than_there_are_tiers_keeps_its_skew_too() {
 #[test]
 fn constraints_over_zones_and_nodes_are_both_kept() {
     let pods = [("a1", 2), ("a2", 1), ("b1", 1), ("b2", 2), ("c1", 2), ("c2", 1)];
-    let mut world = World::of(&[("a", 2), ("b", 2), ("c", 2)]).with(spread("web", 9), &pods);
-    world.sets[0].constraints.push(over(HOSTNAME, 1));
+    let mut world = World::with_zones(&[("a", 2), ("b", 2), ("c", 2)]).with(spread("web", 9), &pods);
+    world.sets[0].constraints.push(spread_constraint(HOSTNAME, 1));
     let world = world.settled();
     for key in [ZONE, HOSTNAME] {
         let skews = world.skews("web", key, &world.removal("web"));

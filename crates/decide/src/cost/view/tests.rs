@@ -2,10 +2,10 @@
 
 use super::*;
 use crate::ownership::{self, Key, Record};
-use crate::view::cost::{COST_ANNOTATION, VICTIM, parse_cost};
+use crate::view::cost::{COST_ANNOTATION, HELD_POD_COST, parse_cost};
 
 #[test]
-fn a_value_is_read_as_kubernetes_reads_it() {
+fn value_is_parsed_like_kubernetes() {
     let table = [
         ("0", Some(0)),
         ("-0", Some(0)),
@@ -31,7 +31,7 @@ fn a_value_is_read_as_kubernetes_reads_it() {
 }
 
 #[test]
-fn a_standing_value_is_ours_only_where_the_record_says_so() {
+fn value_is_ours_only_if_recorded() {
     let ours = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":"-7"}"#));
     let given_up = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":null}"#));
     let victim = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":"-1048576"}"#));
@@ -46,10 +46,10 @@ fn a_standing_value_is_ours_only_where_the_record_says_so() {
         (None, &ours, CostOwner::Stripped(-7)),
         (None, &given_up, CostOwner::GivenUp),
         (Some("3"), &given_up, theirs(3, false)),
-        (Some("-1048576"), &victim, CostOwner::OtherPart(VICTIM)),
-        (None, &victim, CostOwner::OtherPart(0)),
+        (Some("-1048576"), &victim, CostOwner::Handover(HELD_POD_COST)),
+        (None, &victim, CostOwner::Handover(0)),
         (Some("-7"), &victim, theirs(-7, true)),
-        (Some("-1048576"), &none, theirs(VICTIM, false)),
+        (Some("-1048576"), &none, theirs(HELD_POD_COST, false)),
     ];
     for (present, record, expected) in table {
         assert_eq!(CostOwner::read(present, record), expected, "{present:?} with {record:?}");
@@ -57,7 +57,7 @@ fn a_standing_value_is_ours_only_where_the_record_says_so() {
 }
 
 #[test]
-fn a_write_is_asked_for_where_ownership_has_something_to_say() {
+fn needs_write_agrees_with_ownership_reconcile() {
     let theirs = |replaced| CostOwner::Theirs { value: 7, replaced };
     let table = [
         (CostOwner::Absent, None, false),
@@ -96,7 +96,7 @@ fn a_write_is_asked_for_where_ownership_has_something_to_say() {
 }
 
 #[test]
-fn all_that_came_within_five_minutes_cease_to_be_young_at_once() {
+fn pods_created_in_one_period_settle_together() {
     use crate::testing::after;
     let options = Options::default();
     let came = |at: i64| CostPod { created: after(at), ..crate::cost::testing::pod("web-1", "web", "n1") };
@@ -108,8 +108,8 @@ fn all_that_came_within_five_minutes_cease_to_be_young_at_once() {
 }
 
 #[test]
-fn a_pod_of_the_lowest_priority_is_a_pod_to_karpenter_and_one_lower_might_not_be() {
-    let share = |priority: i32| i64::from(1 << 27) - i64::from(BOUND) + 4 * i64::from(priority);
+fn lowest_priority_is_the_last_that_karpenter_always_counts() {
+    let share = |priority: i32| i64::from(1 << 27) - i64::from(MAX_COST_MAGNITUDE) + 4 * i64::from(priority);
     assert!(share(LOWEST_PRIORITY) > 0);
     assert!(share(LOWEST_PRIORITY - 1) <= 0);
 }

@@ -30,7 +30,7 @@ fn record(value: &str) -> String {
 }
 
 /// Formats a write's value, record and Event for comparison.
-fn in_words(wanted: Option<Write>) -> Vec<String> {
+fn describe(wanted: Option<Write>) -> Vec<String> {
     let Some(wanted) = wanted else { return Vec::new() };
     let yields = wanted.sequence.iter().any(|action| matches!(action, Action::Event(_)));
     assert_eq!(yields, wanted.yielded, "giving up a value emits an Event");
@@ -55,7 +55,7 @@ fn in_words(wanted: Option<Write>) -> Vec<String> {
 }
 
 #[test]
-fn every_standing_against_every_wish() {
+fn write_covers_every_current_and_desired_value() {
     let (ours, up) = (record(r#""-5""#), record("null"));
     let (ours, up) = (Some(ours.as_str()), Some(up.as_str()));
     let theirs = "DeletionCostConflict web-1: Another controller or a user set cost to \"8\". Belay no longer manages \
@@ -83,13 +83,13 @@ fn every_standing_against_every_wish() {
     for (label, present, managed, desired, expected) in table {
         let known = known(present, managed);
         let wanted = write(&known, desired, &mut Removals::default(), START);
-        assert_eq!(in_words(wanted), expected, "{label}");
+        assert_eq!(describe(wanted), expected, "{label}");
         assert_eq!(known.pod.cost_owner.needs_write(desired), !expected.is_empty(), "{label}: needs_write");
     }
 }
 
 #[test]
-fn a_value_that_is_stripped_three_times_within_an_hour_is_given_up() {
+fn value_removed_three_times_in_an_hour_is_given_up() {
     let ours = record(r#""-5""#);
     let told = "DeletionCostConflict web-1: Another controller or a user keeps removing cost. Belay no longer manages \
                 this annotation on this pod";
@@ -104,7 +104,7 @@ fn a_value_that_is_stripped_three_times_within_an_hour_is_given_up() {
                 if let Some(Action::PatchPod { pod, .. }) = wanted.sequence.first_mut() {
                     pod.resource_version = "7".into();
                 }
-                in_words(Some(wanted))
+                describe(Some(wanted))
             };
             last = look(version.to_string(), &mut stripped);
             assert_eq!(look(version.to_string(), &mut stripped), last, "a removal observed twice counts once");
@@ -118,7 +118,7 @@ fn a_value_that_is_stripped_three_times_within_an_hour_is_given_up() {
 }
 
 #[test]
-fn what_else_is_recorded_on_the_pod_stays() {
+fn other_record_entries_are_preserved() {
     let others = r#""cluster-autoscaler.kubernetes.io/safe-to-evict":"false""#;
     let with = |cost: &str| format!(r#"{{{others},"{COST}":{cost}}}"#);
     let alone = format!("{{{others}}}");
@@ -130,23 +130,23 @@ fn what_else_is_recorded_on_the_pod_stays() {
     ];
     for (present, managed, desired, expected) in table {
         let wanted = write(&known(present, Some(&managed)), desired, &mut Removals::default(), START);
-        assert_eq!(in_words(wanted)[0], expected.replace(COST, "cost"), "{present:?} with {managed}");
+        assert_eq!(describe(wanted)[0], expected.replace(COST, "cost"), "{present:?} with {managed}");
     }
 }
 
 #[test]
-fn the_event_of_a_conflict_is_one_for_each_pod() {
+fn conflict_event_is_distinct_per_pod() {
     let ours = record(r#""-5""#);
     let wanted = write(&known(Some("8"), Some(&ours)), None, &mut Removals::default(), START).unwrap();
     let [_, Action::Event(event)] = &wanted.sequence[..] else { panic!("no Event: {wanted:?}") };
     assert!(event.warning);
     assert_eq!((event.namespace.as_str(), event.action), ("shop", "Yield"));
     let key = Key::annotation(COST);
-    assert_eq!(event.related, Some(Reference::pod_mark("web-1", "web-1-uid", &key)));
+    assert_eq!(event.related, Some(Reference::pod_metadata_key("web-1", "web-1-uid", &key)));
 }
 
 #[test]
-fn a_pod_that_is_bound_with_a_value_stands_as_ours() {
+fn value_set_at_bind_is_owned_by_belay() {
     let annotations = bind_annotations(-123, None);
     let of = |key: &str| annotations.get(key).map(String::as_str);
     assert_eq!(annotations.len(), 2);

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn only_who_makes_no_pause_is_told_to() {
+fn retry_after_is_sent_only_to_clients_without_backoff() {
     let hasty = |then: &[u64]| [&[400; 10], then].concat();
     for (name, user, pauses, expected) in [
         ("kured, first request", "system:serviceaccount:kube-system:kured", vec![], Some(5)),

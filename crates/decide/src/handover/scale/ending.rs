@@ -16,9 +16,9 @@ use crate::view::hold::{HoldStatus, HoldView};
 use crate::view::surge::{RaisedField, SurgeRecord};
 
 /// Returns the actions that restore the scaled field and remove the surge record.
-pub(super) fn put_back(workload: &Workload<'_>, scale_target: &ScaleTarget<'_>, why: &str) -> Vec<Action> {
+pub(super) fn end_surge(workload: &Workload<'_>, scale_target: &ScaleTarget<'_>, why: &str) -> Vec<Action> {
     let Some(record) = scale_target.record else { return Vec::new() };
-    let mut steps = vec![scale_target.put_back()];
+    let mut steps = vec![scale_target.restore()];
     let was_changed = scale_target.was_changed();
     if was_changed || record.is_raised() {
         let number = if was_changed { scale_target.number } else { record.original };
@@ -33,7 +33,7 @@ pub(super) fn put_back(workload: &Workload<'_>, scale_target: &ScaleTarget<'_>, 
     if is_ours && record.is_raised() && deployment.replicas == record.raised() {
         steps.push(Action::Scale {
             kind: deployment.kind,
-            deployment: super::object_of(deployment),
+            deployment: super::workload_object_ref(deployment),
             replicas: record.base,
             field_manager: None,
         });
@@ -71,7 +71,7 @@ pub(super) fn forget_surge(workload: &Workload<'_>, hold: &HoldView) -> Option<A
 
 /// Ends any leftover surge after protection was disabled or switched to Restart. Returns whether this must finish
 /// before the holds are reconciled.
-pub(in crate::handover) fn withdraw(
+pub(in crate::handover) fn end_leftover_surges(
     input: &Input<'_>,
     holds: &[(&HoldView, Option<&PodView>)],
     plan: &mut Plan,
@@ -79,7 +79,7 @@ pub(in crate::handover) fn withdraw(
     let Some(workload) = input.workload else { return false };
     let scale_targets = ScaleTarget::with_records(workload);
     if scale_targets.is_empty() {
-        victim_costs::keep(workload, input.live, &victim_costs::DesiredMarks::default(), plan, input.now);
+        victim_costs::sync_marks(workload, input.live, &victim_costs::DesiredMarks::default(), plan, input.now);
         return false;
     }
     // Clear the surge from the holds. They would otherwise mistake it for a restart and wait for its rollout.
@@ -88,7 +88,7 @@ pub(in crate::handover) fn withdraw(
     let mut steps: Vec<Action> = holds.filter_map(|hold| forget_surge(workload, hold)).collect();
     let first = !steps.is_empty();
     for scale_target in &scale_targets {
-        steps.extend(put_back(workload, scale_target, "the workload no longer uses handover: Scale"));
+        steps.extend(end_surge(workload, scale_target, "the workload no longer uses handover: Scale"));
     }
     plan.add(steps);
     first
@@ -96,8 +96,8 @@ pub(in crate::handover) fn withdraw(
 
 /// Syncs the workload's copy of its autoscaler's surge record. The copy is written only after the original, so a
 /// scale-up that the API server rejects causes no write here.
-pub(in crate::handover) fn keep_copy(workload: &Workload<'_>, plan: &mut Plan) {
-    let (deployment, scale_target) = (workload.deployment, ScaleTarget::of(workload));
+pub(in crate::handover) fn sync_surge_copy(workload: &Workload<'_>, plan: &mut Plan) {
+    let (deployment, scale_target) = (workload.deployment, ScaleTarget::for_workload(workload));
     let is_written = plan
         .sequences
         .iter()
@@ -114,7 +114,7 @@ pub(in crate::handover) fn keep_copy(workload: &Workload<'_>, plan: &mut Plan) {
     let record = scale_target.record.filter(|record| record.is_raised());
     let label = |record: &SurgeRecord| RaisedField::Minimum.label(record);
     if record.map(label) != deployment.autoscaler_surge.as_ref().map(label) {
-        let workload = super::object_of(deployment);
+        let workload = super::workload_object_ref(deployment);
         plan.add(vec![Action::CopySurge { kind: deployment.kind, workload, record: record.cloned() }]);
     }
 }

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 
-use super::capacity::{Capacity, awaited, stays};
+use super::capacity::{Capacity, awaited, is_on_stable_node};
 use super::scale_target::ScaleTarget;
 use crate::action::Action;
 use crate::answer::Held;
 use crate::drain;
 use crate::handover::hold_status::{
-    abandon, complete, complete_if_victim_stayed, completed, is_abandoned, note_awaited, release,
+    abandon, complete, complete_if_not_evicted, delete_after_ttl, is_abandoned, release, update_waiting_status,
 };
 use crate::handover::plan::{Input, Plan};
 use crate::handover::{LivePod, Workload};
@@ -21,35 +21,35 @@ use crate::view::surge::SurgeRecord;
 
 /// An open hold whose pod is not terminating.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Open<'a> {
+pub(super) struct OpenHold<'a> {
     pub(super) hold: &'a HoldView,
     pub(super) victim: &'a PodView,
 }
 
 /// The held pods of a workload.
 #[derive(Debug, Default)]
-pub(super) struct Victims<'a> {
+pub(super) struct HeldPods<'a> {
     /// The holds that need a surge pod, oldest first.
-    pub(super) open: Vec<Open<'a>>,
+    pub(super) open: Vec<OpenHold<'a>>,
     /// UIDs of running pods that were released during this surge, according to their hold or the surge record. A pod
     /// that was released earlier and never evicted is treated like any other pod.
-    pub(super) let_go: BTreeSet<&'a str>,
+    pub(super) released_uids: BTreeSet<&'a str>,
     /// Open holds whose pods are released in the surge record and are waiting to be removed by a scale-down.
-    pub(super) due: Vec<Open<'a>>,
+    pub(super) awaiting_scale_down: Vec<OpenHold<'a>>,
     /// UIDs of pods in the surge record whose holds were deleted or are not in the cache yet.
-    pub(super) unseen: BTreeSet<&'a str>,
+    pub(super) missing_holds: BTreeSet<&'a str>,
     /// Whether a live read is needed to tell if a pod without a hold still exists.
     pub(super) needs_live_pods: bool,
     /// The time of the latest eviction request for any of these pods, if there is one.
-    last_asked: Option<Timestamp>,
+    last_requested: Option<Timestamp>,
     /// Whether one of the pods is on a node that is being removed, and so needs a handover even without requests.
     urgent: bool,
 }
 
-impl Victims<'_> {
+impl HeldPods<'_> {
     /// Returns when all holds are treated as abandoned, or `None` if there are no holds or they cannot be abandoned.
     pub(super) fn abandoned_at(&self, input: &Input<'_>) -> Option<Timestamp> {
-        let last = self.last_asked.filter(|_| !self.urgent)?;
+        let last = self.last_requested.filter(|_| !self.urgent)?;
         Some(last.saturating_add(input.rules.abandon_after).unwrap_or(Timestamp::MAX))
     }
 }
@@ -60,20 +60,20 @@ fn last_requested_at(hold: &HoldView) -> Timestamp {
 }
 
 /// Ends the holds that do not depend on the surge, and returns the remaining held pods.
-pub(super) fn sort<'a>(
+pub(super) fn classify<'a>(
     input: &Input<'a>,
     workload: &'a Workload<'a>,
     unsupported: Option<Unsupported>,
     holds: &[(&'a HoldView, Option<&'a PodView>)],
     plan: &mut Plan,
-) -> Victims<'a> {
+) -> HeldPods<'a> {
     let now = input.now;
     let deployment = workload.deployment;
-    let scale_target = ScaleTarget::of(workload);
+    let scale_target = ScaleTarget::for_workload(workload);
     let record = scale_target.record;
-    let mut victims = Victims::default();
+    let mut victims = HeldPods::default();
     let recorded = record.iter().flat_map(|record| &record.released);
-    victims.let_go.extend(recorded.map(String::as_str).filter(|uid| is_running(workload, uid)));
+    victims.released_uids.extend(recorded.map(String::as_str).filter(|uid| is_running(workload, uid)));
     let is_seen = |uid: &&str| holds.iter().any(|(hold, _)| hold.spec.victim_uid == **uid);
     let awaited = record.iter().flat_map(|record| &record.awaited);
     let unseen: Vec<&str> = awaited.map(String::as_str).filter(|uid| !is_seen(uid)).collect();
@@ -83,23 +83,23 @@ pub(super) fn sort<'a>(
         let is_read = |live: &LivePod| live.pod.is_active() && &*live.pod.uid == *uid;
         !is_running(workload, uid) && input.live.is_some_and(|live| !live.iter().any(is_read))
     };
-    victims.unseen.extend(unseen.into_iter().filter(|uid| !is_gone(uid)));
-    victims.urgent = victims.unseen.iter().any(|uid| will_be_recreated(input, workload, uid));
+    victims.missing_holds.extend(unseen.into_iter().filter(|uid| !is_gone(uid)));
+    victims.urgent = victims.missing_holds.iter().any(|uid| will_be_recreated(input, workload, uid));
     // If a hold was deleted, the start of the surge is the only known request time.
-    let is_kept = !victims.let_go.is_empty() || !victims.unseen.is_empty();
-    victims.last_asked = record.filter(|_| is_kept).map(|record| record.since);
+    let is_kept = !victims.released_uids.is_empty() || !victims.missing_holds.is_empty();
+    victims.last_requested = record.filter(|_| is_kept).map(|record| record.since);
     let mut spent = 0;
     for (hold, victim) in holds.iter().copied() {
         let standing = victim.filter(|victim| !victim.terminating);
         let of_this = deployment.uid == hold.spec.workload.uid;
-        let is_let_go = victims.let_go.contains(hold.spec.victim_uid.as_str());
+        let is_let_go = victims.released_uids.contains(hold.spec.victim_uid.as_str());
         let sequence = match (hold.status.phase, standing) {
-            (Phase::Completed, _) => completed(input, hold, victim, plan),
-            (Phase::Released, _) => released(input, workload, hold, victim, plan),
+            (Phase::Completed, _) => delete_after_ttl(input, hold, victim, plan),
+            (Phase::Released, _) => reconcile_released(input, workload, hold, victim, plan),
             _ if !of_this => release(hold, Outcome::VictimGone, "the pod's Deployment was deleted".to_owned(), now),
             (_, None) => victim_gone(workload, hold, record, now),
             (_, Some(victim)) if is_let_go && scale_target.lag(deployment) > 0 && now < hold.spec.deadline => {
-                victims.due.push(Open { hold, victim });
+                victims.awaiting_scale_down.push(OpenHold { hold, victim });
                 plan.wake(hold.spec.deadline);
                 Vec::new()
             }
@@ -118,7 +118,7 @@ pub(super) fn sort<'a>(
             }
             (_, Some(_)) if record.is_none() && is_abandoned(input, hold, plan) => abandon(hold, now),
             (_, Some(victim)) => {
-                victims.open.push(Open { hold, victim });
+                victims.open.push(OpenHold { hold, victim });
                 Vec::new()
             }
         };
@@ -126,12 +126,12 @@ pub(super) fn sort<'a>(
         if let Some(victim) = standing.filter(|_| of_this) {
             let ended_at = hold.status.released_at.unwrap_or(now);
             if !is_open && record.is_some_and(|record| ended_at > record.since) {
-                victims.let_go.insert(&victim.uid);
+                victims.released_uids.insert(&victim.uid);
             }
-            if is_open || victims.let_go.contains(&*victim.uid) {
+            if is_open || victims.released_uids.contains(&*victim.uid) {
                 // A hold that is released in this reconcile is treated as requested now.
                 let asked = if is_open || hold.status.phase.is_released() { last_requested_at(hold) } else { now };
-                victims.last_asked = victims.last_asked.max(Some(asked));
+                victims.last_requested = victims.last_requested.max(Some(asked));
                 victims.urgent |= is_open && is_urgent(workload, hold);
             }
         }
@@ -149,7 +149,9 @@ fn spare_pods(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView) -> us
         return 0;
     }
     let since = Some(hold.spec.requested_at);
-    let came = workload.active_pods().filter(|pod| pod.ready_since >= since && stays(workload, pod.node.as_deref()));
+    let came = workload
+        .active_pods()
+        .filter(|pod| pod.ready_since >= since && is_on_stable_node(workload, pod.node.as_deref()));
     came.count().saturating_sub(input.holds.iter().filter(|(other, _)| other.status.released_at >= since).count())
 }
 
@@ -185,7 +187,7 @@ fn victim_gone(workload: &Workload<'_>, hold: &HoldView, record: Option<&SurgeRe
         Some(record) => {
             let let_go = record.released.iter().map(String::as_str).collect();
             record.released.iter().any(|released| released == uid)
-                || Capacity::seen(workload, let_go, now).suffices_without(uid, record)
+                || Capacity::from_cache(workload, let_go, now).suffices_without(uid, record)
         }
         None => hold.status.restarted_at.is_some() && is_fully_available(workload, now),
     };
@@ -203,12 +205,12 @@ fn victim_gone(workload: &Workload<'_>, hold: &HoldView, record: Option<&SurgeRe
 
 /// Returns whether all desired replicas are available.
 fn is_fully_available(workload: &Workload<'_>, now: Timestamp) -> bool {
-    let available = Capacity::seen(workload, BTreeSet::new(), now).available();
+    let available = Capacity::from_cache(workload, BTreeSet::new(), now).available();
     i32::try_from(available).unwrap_or(i32::MAX) >= workload.deployment.replicas
 }
 
 /// Completes a released hold when its pod is gone and the workload is fully available.
-fn released(
+fn reconcile_released(
     input: &Input<'_>,
     workload: &Workload<'_>,
     hold: &HoldView,
@@ -216,7 +218,7 @@ fn released(
     plan: &mut Plan,
 ) -> Vec<Action> {
     if let Some(victim) = victim {
-        return complete_if_victim_stayed(input, hold, victim, plan);
+        return complete_if_not_evicted(input, hold, victim, plan);
     }
     let now = input.now;
     let steps = complete(hold, is_fully_available(workload, now), plan, now);
@@ -236,15 +238,15 @@ pub(super) fn wake_when_available(workload: &Workload<'_>, plan: &mut Plan, now:
 }
 
 /// Returns the status of an open hold that is waiting.
-pub(super) fn waiting(
+pub(super) fn waiting_status(
     input: &Input<'_>,
     workload: &Workload<'_>,
-    open: &Open<'_>,
+    open: &OpenHold<'_>,
     unsupported: Option<Unsupported>,
 ) -> HoldStatus {
-    let Open { hold, victim } = open;
+    let OpenHold { hold, victim } = open;
     let awaited = awaited(workload, victim, input.now);
-    let told = Held::awaiting_stand_in(workload, victim, &awaited, hold.spec.deadline, input.now);
+    let told = Held::awaiting_surge_pod(workload, victim, &awaited, hold.spec.deadline, input.now);
     let refusal = input.refused.map(|why| format!("cannot add a surge replica (retrying): {why}"));
     let told = told.with_blocker(victim, unsupported, refusal.as_deref(), input.now);
     hold.status.waiting(told.reason, told.awaited, told.is_write_rejected, input.now)
@@ -254,16 +256,17 @@ pub(super) fn waiting(
 pub(super) fn wait(
     input: &Input<'_>,
     workload: &Workload<'_>,
-    open: &Open<'_>,
+    open: &OpenHold<'_>,
     unsupported: Option<Unsupported>,
     plan: &mut Plan,
 ) {
     plan.wake(open.hold.spec.deadline);
-    let Open { hold, .. } = open;
+    let OpenHold { hold, .. } = open;
     // A hold whose surge has disappeared is treated as interrupted. Record the surge in the hold only if the surge
     // record lists the pod, because such a surge cannot end before the hold by mistake.
-    let surge = ScaleTarget::of(workload).record.filter(|record| record.awaited.contains(&hold.spec.victim_uid));
+    let surge =
+        ScaleTarget::for_workload(workload).record.filter(|record| record.awaited.contains(&hold.spec.victim_uid));
     let restarted_at = hold.status.restarted_at.or(surge.map(|record| record.since));
-    let status = HoldStatus { restarted_at, ..waiting(input, workload, open, unsupported) };
-    plan.add(note_awaited(workload.deployment, hold, status));
+    let status = HoldStatus { restarted_at, ..waiting_status(input, workload, open, unsupported) };
+    plan.add(update_waiting_status(workload.deployment, hold, status));
 }

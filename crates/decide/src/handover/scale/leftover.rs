@@ -14,7 +14,7 @@ use crate::view::AutoscalerView;
 pub fn leftover(autoscaler: &AutoscalerView) -> Vec<Action> {
     let scale_target = ScaleTarget::of_autoscaler(autoscaler);
     let Some(record) = scale_target.record else { return Vec::new() };
-    let mut steps = vec![scale_target.put_back()];
+    let mut steps = vec![scale_target.restore()];
     if record.is_raised() && !scale_target.was_changed() {
         let number = record.original.map_or_else(|| "its default".to_owned(), |number| number.to_string());
         let note = format!(

@@ -18,7 +18,7 @@ pub(super) struct ScaleTarget<'a> {
 }
 
 /// Returns a reference to the workload, with the preconditions for a write.
-pub(in crate::handover) fn object_of(deployment: &DeploymentView) -> ObjectRef {
+pub(in crate::handover) fn workload_object_ref(deployment: &DeploymentView) -> ObjectRef {
     ObjectRef {
         namespace: deployment.namespace.clone(),
         name: deployment.name.clone(),
@@ -34,7 +34,7 @@ impl<'a> ScaleTarget<'a> {
         let inherited = deployment.autoscaler_surge.as_ref().filter(|_| workload.autoscaler.is_none());
         Self {
             scaler_kind: deployment.kind.scaler_kind(),
-            object: object_of(deployment),
+            object: workload_object_ref(deployment),
             number: Some(deployment.replicas),
             maximum: i32::MAX,
             record: inherited.or(deployment.surge.as_ref()),
@@ -52,7 +52,7 @@ impl<'a> ScaleTarget<'a> {
     }
 
     /// Returns the object that controls the workload's replicas. Ignores a record that belongs to another Deployment.
-    pub(super) fn of(workload: &Workload<'a>) -> Self {
+    pub(super) fn for_workload(workload: &Workload<'a>) -> Self {
         let scale_target = workload.autoscaler.map_or_else(|| Self::of_deployment(workload), Self::of_autoscaler);
         let record = scale_target.record.filter(|record| record.workload == workload.deployment.uid);
         Self { record, ..scale_target }
@@ -67,7 +67,7 @@ impl<'a> ScaleTarget<'a> {
     /// Returns the objects whose surge record no longer applies, because an autoscaler was added, deleted or retargeted
     /// during the surge.
     pub(super) fn stray_surges(workload: &Workload<'a>) -> Vec<Self> {
-        let governing = Self::of(workload);
+        let governing = Self::for_workload(workload);
         let is_surge = |scale_target: &Self| governing.record.is_some() && scale_target.object == governing.object;
         Self::with_records(workload).into_iter().filter(|scale_target| !is_surge(scale_target)).collect()
     }
@@ -79,7 +79,7 @@ impl<'a> ScaleTarget<'a> {
 
     /// Returns whether another client changed the field after Belay raised it.
     pub(super) fn was_changed(&self) -> bool {
-        self.record.is_some_and(|record| self.number != record.number())
+        self.record.is_some_and(|record| self.number != record.field_value())
     }
 
     /// Returns how many replicas exceed the autoscaler's minimum, including the surge. An autoscaler takes minutes to
@@ -98,14 +98,14 @@ impl<'a> ScaleTarget<'a> {
     pub(super) fn write(&self, number: Option<i32>, record: Option<SurgeRecord>) -> Action {
         let (scaler_kind, object) = (self.scaler_kind, self.object.clone());
         if number == self.number {
-            Action::NoteSurge { scaler_kind, object, record }
+            Action::UpdateSurgeRecord { scaler_kind, object, record }
         } else {
             Action::Surge { scaler_kind, object, number, record, field_manager: None }
         }
     }
 
     /// Returns the action that ends the surge. It restores the original value unless another client changed the field.
-    pub(super) fn put_back(&self) -> Action {
+    pub(super) fn restore(&self) -> Action {
         let original = self.record.filter(|_| !self.was_changed()).map_or(self.number, |record| record.original);
         self.write(original, None)
     }

@@ -11,16 +11,16 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 
-use super::capacity::{Capacity, at_rest};
-use super::ending::{event, forget_surge, put_back};
-use super::holds::{self, Open, Victims};
+use super::capacity::{Capacity, check_rolled_out};
+use super::ending::{end_surge, event, forget_surge};
+use super::holds::{self, HeldPods, OpenHold};
 use super::scale_target::ScaleTarget;
-use super::{object_of, victim_costs};
+use super::{victim_costs, workload_object_ref};
 use crate::action::Action;
 use crate::drain::is_unrequested;
 use crate::handover::hold_status::{abandon, held_event, release};
 use crate::handover::plan::{Input, Plan};
-use crate::handover::{LivePod, Workload, leaving};
+use crate::handover::{LivePod, Workload, proactive};
 use crate::policy::{self, Settings, Unsupported};
 use crate::view::hold::{HoldStatus, HoldView, Outcome};
 use crate::view::surge::{Stage, SurgeRecord};
@@ -31,11 +31,11 @@ struct Step<'a> {
     input: &'a Input<'a>,
     workload: &'a Workload<'a>,
     scale_target: ScaleTarget<'a>,
-    victims: Victims<'a>,
+    victims: HeldPods<'a>,
     /// Computed from the cache.
     capacity: Capacity<'a>,
     /// `surgeReplicas`.
-    most: i32,
+    max_surge: i32,
     /// The reason a surge cannot start, if any.
     unsupported: Option<Unsupported>,
     now: Timestamp,
@@ -51,16 +51,16 @@ pub(in crate::handover) fn reconcile<'a>(
 ) {
     let now = input.now;
     let unsupported = policy::supported(workload.deployment, settings, workload.autoscaler).err();
-    let victims = holds::sort(input, workload, unsupported, holds, plan);
-    let capacity = Capacity::seen(workload, victims.let_go.clone(), now);
-    let scale_target = ScaleTarget::of(workload);
+    let victims = holds::classify(input, workload, unsupported, holds, plan);
+    let capacity = Capacity::from_cache(workload, victims.released_uids.clone(), now);
+    let scale_target = ScaleTarget::for_workload(workload);
     let step = Step {
         input,
         workload,
         scale_target,
         victims,
         capacity,
-        most: settings.surge_replicas.max(1),
+        max_surge: settings.surge_replicas.max(1),
         unsupported,
         now,
     };
@@ -100,22 +100,28 @@ impl Step<'_> {
         let stray_surges = ScaleTarget::stray_surges(self.workload);
         let why = "this object no longer controls the replica count of the workload it was raised for";
         forget_surge
-            .chain(stray_surges.iter().flat_map(|scale_target| put_back(self.workload, scale_target, why)))
+            .chain(stray_surges.iter().flat_map(|scale_target| end_surge(self.workload, scale_target, why)))
             .collect()
     }
 
     /// Reconciles a workload that has no surge record.
     fn without_surge(&self, plan: &mut Plan) -> Vec<Action> {
-        victim_costs::keep(self.workload, self.input.live, &victim_costs::DesiredMarks::default(), plan, self.now);
+        victim_costs::sync_marks(
+            self.workload,
+            self.input.live,
+            &victim_costs::DesiredMarks::default(),
+            plan,
+            self.now,
+        );
         let restarted = |hold: &HoldView| self.workload.deployment.record_for(hold).is_some();
-        let interrupted = |open: &&Open<'_>| open.hold.status.restarted_at.is_some() && !restarted(open.hold);
-        let interrupted: Vec<&Open<'_>> = self.victims.open.iter().filter(interrupted).collect();
+        let interrupted = |open: &&OpenHold<'_>| open.hold.status.restarted_at.is_some() && !restarted(open.hold);
+        let interrupted: Vec<&OpenHold<'_>> = self.victims.open.iter().filter(interrupted).collect();
         if interrupted.is_empty() {
             return self.begin();
         }
         // This write changes nothing, but fails if the cached object is stale.
         let guard = self.scale_target.write(self.scale_target.number, None);
-        let answer = |Open { hold, .. }: &Open<'_>| {
+        let answer = |OpenHold { hold, .. }: &OpenHold<'_>| {
             if hold.status.reverted_at.is_some() {
                 let why = "the surge was removed twice; check whether a GitOps tool removes belay.dev/surge";
                 return release(hold, Outcome::Reverted, why.to_owned(), self.now);
@@ -128,10 +134,11 @@ impl Step<'_> {
 
     /// Starts a surge if a hold needs one and no rollout is in progress.
     fn begin(&self) -> Vec<Action> {
-        let rested = self.victims.open.iter().filter(|open| at_rest(self.workload, open.victim, self.now).is_ok());
-        let rested: Vec<&Open<'_>> = rested.collect();
+        let rested =
+            self.victims.open.iter().filter(|open| check_rolled_out(self.workload, open.victim, self.now).is_ok());
+        let rested: Vec<&OpenHold<'_>> = rested.collect();
         let base = self.scale_target.base(self.workload.deployment.replicas);
-        let surge = self.wanted(rested.len(), base);
+        let surge = self.desired_surge(rested.len(), base);
         let (Some(first), true) = (rested.first(), surge > 0 && self.unsupported.is_none()) else { return Vec::new() };
         let record = SurgeRecord {
             workload: self.workload.deployment.uid.clone(),
@@ -163,14 +170,17 @@ impl Step<'_> {
     }
 
     /// Returns the hold's status update. It is written first, to verify that the cached hold is current.
-    fn waiting_status_update(&self, open: &Open<'_>) -> Action {
-        Action::UpdateHold { hold: open.hold.object(), status: holds::waiting(self.input, self.workload, open, None) }
+    fn waiting_status_update(&self, open: &OpenHold<'_>) -> Action {
+        Action::UpdateHold {
+            hold: open.hold.object(),
+            status: holds::waiting_status(self.input, self.workload, open, None),
+        }
     }
 
     /// Returns how many replicas to add for `victims` held pods.
-    fn wanted(&self, victims: usize, base: i32) -> i32 {
+    fn desired_surge(&self, victims: usize, base: i32) -> i32 {
         let victims = i32::try_from(victims).unwrap_or(i32::MAX);
-        victims.min(self.most).min(self.scale_target.maximum.saturating_sub(base))
+        victims.min(self.max_surge).min(self.scale_target.maximum.saturating_sub(base))
     }
 
     /// Advances a surge whose replica count no other client has changed.
@@ -180,15 +190,15 @@ impl Step<'_> {
             if self.now >= at {
                 let mut steps = self.end("evictions of the held pods are no longer being requested");
                 steps.extend(open.iter().flat_map(|open| match open.hold {
-                    hold if is_unrequested(hold) => leaving::stays(self.workload, hold),
+                    hold if is_unrequested(hold) => proactive::cancel_handover(self.workload, hold),
                     hold => abandon(hold, self.now),
                 }));
                 return steps;
             }
             plan.wake(at);
         }
-        let is_listed = |open: &Open<'_>| record.awaited.contains(&open.hold.spec.victim_uid);
-        let is_over = self.victims.let_go.is_empty() && self.victims.unseen.is_empty();
+        let is_listed = |open: &OpenHold<'_>| record.awaited.contains(&open.hold.spec.victim_uid);
+        let is_over = self.victims.released_uids.is_empty() && self.victims.missing_holds.is_empty();
         if is_over && (open.is_empty() || !record.is_raised()) {
             let next = if open.is_empty() { Vec::new() } else { self.begin() };
             if !next.is_empty() {
@@ -198,21 +208,23 @@ impl Step<'_> {
             let goes_on = open.iter().any(|open| is_listed(open) && open.hold.status.restarted_at.is_some());
             return if goes_on { Vec::new() } else { self.end("no held pods remain") };
         }
-        let marked = victim_costs::keep(self.workload, self.input.live, &self.marks(record), plan, self.now);
-        let wanted = self.wanted(open.len(), record.base);
-        if record.is_raised() && wanted > record.surge && !self.is_coming_down() {
+        let marked = victim_costs::sync_marks(self.workload, self.input.live, &self.marks(record), plan, self.now);
+        let wanted = self.desired_surge(open.len(), record.base);
+        if record.is_raised() && wanted > record.surge && !self.is_scaling_down() {
             return self.grow(record, wanted);
         }
         if record.is_raised() && !open.iter().all(is_listed) {
             return self.grow(record, record.surge);
         }
-        let is_ready = |capacity: &Capacity<'_>, open: &Open<'_>| {
+        let is_ready = |capacity: &Capacity<'_>, open: &OpenHold<'_>| {
             record.is_raised() && capacity.suffices_without(&open.victim.uid, record)
         };
         let candidate = open.iter().any(|open| is_ready(&self.capacity, open));
-        let lingering =
-            open.is_empty() && self.victims.unseen.is_empty() && !self.victims.let_go.is_empty() && record.is_raised();
-        let lagging = self.lags();
+        let lingering = open.is_empty()
+            && self.victims.missing_holds.is_empty()
+            && !self.victims.released_uids.is_empty()
+            && record.is_raised();
+        let lagging = self.is_autoscaler_lagging();
         let Some(live) = self.input.live else {
             plan.needs_live_pods |= candidate || lingering || lagging || self.victims.needs_live_pods;
             return Vec::new();
@@ -221,15 +233,16 @@ impl Step<'_> {
             return Vec::new();
         }
         // Use the live pods, because another controller may already have counted one of them for a different hold.
-        let capacity = self.capacity.read(live);
+        let capacity = self.capacity.with_live_pods(live);
         let mut ready = open.iter().filter(|open| is_ready(&capacity, open));
         if let Some((next, less)) = ready.find_map(|open| Some((open, self.replicas_to_remove(record, open, live)?))) {
-            return self.let_go(record, next, less);
+            return self.release_pod(record, next, less);
         }
-        let removable = |most| victim_costs::removable(self.workload, live, &self.victims.let_go, most, self.now);
+        let removable =
+            |most| victim_costs::removable(self.workload, live, &self.victims.released_uids, most, self.now);
         if lingering {
-            let less = if self.follows(record) { removable(record.surge) } else { 0 };
-            return if less > 0 { vec![self.lowered(record, less, None)] } else { Vec::new() };
+            let less = if self.replicas_follow_surge(record) { removable(record.surge) } else { 0 };
+            return if less > 0 { vec![self.scale_down(record, less, None)] } else { Vec::new() };
         }
         if lagging {
             let deployment = self.workload.deployment;
@@ -237,13 +250,14 @@ impl Step<'_> {
             let replicas = deployment.replicas - less;
             let scale = Action::Scale {
                 kind: deployment.kind,
-                deployment: object_of(deployment),
+                deployment: workload_object_ref(deployment),
                 replicas,
                 field_manager: None,
             };
             // If a scale-down might not remove the released pods, their eviction clients evict them instead.
             let mut steps = if less > 0 { vec![scale] } else { Vec::new() };
-            steps.extend(self.victims.due.iter().flat_map(|due| holds::handed_over(due.hold, self.now)));
+            steps
+                .extend(self.victims.awaiting_scale_down.iter().flat_map(|due| holds::handed_over(due.hold, self.now)));
             return steps;
         }
         Vec::new()
@@ -253,40 +267,40 @@ impl Step<'_> {
     /// while a released pod is still running, because a scale-down in progress could remove either.
     fn marks(&self, record: &SurgeRecord) -> victim_costs::DesiredMarks<'_> {
         // Mark pods without an eviction client one at a time, because a scale-down could remove any marked pod.
-        let unasked = |open: &&Open<'_>| is_unrequested(open.hold);
+        let unasked = |open: &&OpenHold<'_>| is_unrequested(open.hold);
         let next =
             self.victims.open.iter().filter(unasked).find(|open| open.victim.scale_down_mark != ScaleDownMark::Taken);
         let next = next.map(|open| &*open.victim.uid);
         let open = self.victims.open.iter().filter(|open| !unasked(open) || next == Some(&*open.victim.uid));
         let open: BTreeSet<&str> = open.map(|open| &*open.victim.uid).collect();
-        let kept = open.iter().chain(&self.victims.let_go).chain(&self.victims.unseen).copied().collect();
-        let marked = if self.victims.let_go.is_empty() { open } else { BTreeSet::new() };
+        let kept = open.iter().chain(&self.victims.released_uids).chain(&self.victims.missing_holds).copied().collect();
+        let marked = if self.victims.released_uids.is_empty() { open } else { BTreeSet::new() };
         let guard = self.scale_target.write(self.scale_target.number, Some(record.clone()));
         victim_costs::DesiredMarks { marked, kept, guard: Some(guard) }
     }
 
     /// Returns whether a released pod is still running because the autoscaler has not yet followed its lowered minimum.
-    fn lags(&self) -> bool {
-        !self.victims.let_go.is_empty() && self.scale_target.lag(self.workload.deployment) > 0
+    fn is_autoscaler_lagging(&self) -> bool {
+        !self.victims.released_uids.is_empty() && self.scale_target.lag(self.workload.deployment) > 0
     }
 
     /// Returns whether the replica count follows the surge. It does not if an autoscaler has scaled higher for load.
-    fn follows(&self, record: &SurgeRecord) -> bool {
+    fn replicas_follow_surge(&self, record: &SurgeRecord) -> bool {
         !self.scale_target.scaler_kind.is_autoscaler() || self.workload.deployment.replicas == record.raised()
     }
 
     /// Returns whether a scale-down is in progress. Scaling up now would cancel it.
-    fn is_coming_down(&self) -> bool {
+    fn is_scaling_down(&self) -> bool {
         let pods = self.workload.pods.iter().filter(|pod| !pod.terminating && !pod.is_finished()).count();
         let replicas = self.workload.deployment.replicas;
         let is_removing = i32::try_from(pods).is_ok_and(|pods| pods > replicas);
-        !self.victims.let_go.is_empty() && (is_removing || self.lags())
+        !self.victims.released_uids.is_empty() && (is_removing || self.is_autoscaler_lagging())
     }
 
     /// Returns the UIDs of the pods that the surge is for, except the one being released.
     fn awaited(&self, let_go: Option<&str>) -> Vec<String> {
         let open = self.victims.open.iter().map(|open| &*open.victim.uid).filter(|uid| Some(*uid) != let_go);
-        let all: BTreeSet<&str> = open.chain(self.victims.unseen.iter().copied()).collect();
+        let all: BTreeSet<&str> = open.chain(self.victims.missing_holds.iter().copied()).collect();
         all.into_iter().map(str::to_owned).collect()
     }
 
@@ -301,24 +315,28 @@ impl Step<'_> {
     /// The pod's replica is removed if no other hold needs the surge pod. Otherwise the result is 0, and the eviction
     /// client evicts the pod. A pod without an eviction client can only be removed by a scale-down, so the next surge
     /// pod is added after it is gone.
-    fn replicas_to_remove(&self, record: &SurgeRecord, next: &Open<'_>, live: &[LivePod]) -> Option<i32> {
-        let waiting = self.victims.open.len() + self.victims.unseen.len();
+    fn replicas_to_remove(&self, record: &SurgeRecord, next: &OpenHold<'_>, live: &[LivePod]) -> Option<i32> {
+        let waiting = self.victims.open.len() + self.victims.missing_holds.len();
         let others = i32::try_from(waiting).unwrap_or(i32::MAX) - 1;
         let spare = record.surge - others;
-        let mut going = self.victims.let_go.clone();
+        let mut going = self.victims.released_uids.clone();
         going.insert(&next.victim.uid);
         let removable = |most| {
-            if self.follows(record) { victim_costs::removable(self.workload, live, &going, most, self.now) } else { 0 }
+            if self.replicas_follow_surge(record) {
+                victim_costs::removable(self.workload, live, &going, most, self.now)
+            } else {
+                0
+            }
         };
         if is_unrequested(next.hold) {
-            return Some(removable(1)).filter(|less| *less > 0 && self.victims.let_go.is_empty());
+            return Some(removable(1)).filter(|less| *less > 0 && self.victims.released_uids.is_empty());
         }
         Some(removable(spare))
     }
 
     /// Releases a pod and scales down by `less` replicas.
-    fn let_go(&self, record: &SurgeRecord, next: &Open<'_>, less: i32) -> Vec<Action> {
-        let mut steps = vec![self.lowered(record, less, Some(&next.victim.uid))];
+    fn release_pod(&self, record: &SurgeRecord, next: &OpenHold<'_>, less: i32) -> Vec<Action> {
+        let mut steps = vec![self.scale_down(record, less, Some(&next.victim.uid))];
         // With an autoscaler, the hold remains open until the replica count follows the lowered minimum.
         if less == 0 || !self.scale_target.scaler_kind.is_autoscaler() {
             steps.extend(holds::handed_over(next.hold, self.now));
@@ -327,27 +345,27 @@ impl Step<'_> {
     }
 
     /// Returns the write that scales down by `less` replicas and records `next` as released.
-    fn lowered(&self, record: &SurgeRecord, less: i32, next: Option<&str>) -> Action {
+    fn scale_down(&self, record: &SurgeRecord, less: i32, next: Option<&str>) -> Action {
         // Deleted pods can be dropped from the record: a controller that reads it reads the pods afterwards.
-        let released: BTreeSet<&str> = self.victims.let_go.iter().copied().chain(next).collect();
+        let released: BTreeSet<&str> = self.victims.released_uids.iter().copied().chain(next).collect();
         let released = released.into_iter().map(str::to_owned).collect();
         let lowered = record.lowered(less, self.awaited(next), released);
-        self.scale_target.write(lowered.number(), Some(lowered))
+        self.scale_target.write(lowered.field_value(), Some(lowered))
     }
 
     /// Handles a replica count that another client changed. If a hold still needs a surge, raises the new value once.
     fn handle_external_change(&self, record: &SurgeRecord) -> Vec<Action> {
         let open = &self.victims.open;
         if open.is_empty() || !record.is_raised() {
-            let next = if self.victims.let_go.is_empty() { self.begin() } else { Vec::new() };
+            let next = if self.victims.released_uids.is_empty() { self.begin() } else { Vec::new() };
             return if next.is_empty() { self.end("Belay ended the surge") } else { next };
         }
         let replicas = self.workload.deployment.replicas;
         // After an autoscaler's minimum is reverted, the replica count still includes the surge pods.
         let is_raised = self.scale_target.scaler_kind.is_autoscaler() && replicas == record.raised();
         let base = self.scale_target.base(if is_raised { record.base } else { replicas });
-        let surge = self.wanted(open.len(), base);
-        if surge <= 0 && record.stage() == Stage::RaisedField {
+        let surge = self.desired_surge(open.len(), base);
+        if surge <= 0 && record.stage() == Stage::Raised {
             // The new value leaves no capacity for a surge. The holds remain open and wait for the pods that it adds.
             let forget_surge = open.iter().filter_map(|open| forget_surge(self.workload, open.hold));
             return forget_surge.chain(self.end("the autoscaler's maximum allows no further replica")).collect();
@@ -377,11 +395,11 @@ impl Step<'_> {
     }
 
     fn end(&self, why: &str) -> Vec<Action> {
-        put_back(self.workload, &self.scale_target, why)
+        end_surge(self.workload, &self.scale_target, why)
     }
 
     /// Releases the holds without changing the replica count again.
-    fn give_up(&self, write: Action, open: Vec<&Open<'_>>, outcome: Outcome, why: &str) -> Vec<Action> {
+    fn give_up(&self, write: Action, open: Vec<&OpenHold<'_>>, outcome: Outcome, why: &str) -> Vec<Action> {
         let releases = open.into_iter().flat_map(|open| release(open.hold, outcome, why.to_owned(), self.now));
         std::iter::once(write).chain(releases).collect()
     }

@@ -10,14 +10,14 @@ mod surge;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use crate::cost::{COST_ANNOTATION, CostPod, Readiness, VICTIM};
+use crate::cost::{COST_ANNOTATION, CostPod, HELD_POD_COST, Readiness};
 use crate::handover::plan::{HandoverRules, Input, Plan};
 use crate::handover::reconcile::reconcile;
 use crate::handover::{LivePod, Workload};
 use crate::node_removal::NodeRemoval;
 use crate::ownership::{Key, MANAGED_ANNOTATION, Record};
 use crate::policy::{Mode, Protection};
-use crate::testing::{START, after, deployment, hold, in_words, pod, protection, replica_set, workload};
+use crate::testing::{START, after, deployment, describe_plan, hold, pod, protection, replica_set, workload};
 use crate::view::hold::{HoldStatus, HoldView, Phase};
 use crate::view::surge::SurgeRecord;
 use crate::view::{AutoscalerView, DeploymentView, PodPhase, PodView, ReplicaSetView, ScaleDownMark};
@@ -76,15 +76,15 @@ impl Stage {
     }
 
     /// Returns the state after evictions of these pods were requested in order, one second apart.
-    pub(super) fn asked(victims: &[&'static str]) -> Self {
+    pub(super) fn requested(victims: &[&'static str]) -> Self {
         let mut stage = Self::quiet();
         for (victim, second) in victims.iter().zip(0..) {
-            stage.ask(victim, second);
+            stage.request_eviction(victim, second);
         }
         stage
     }
 
-    pub(super) fn ask(&mut self, victim: &'static str, second: i64) {
+    pub(super) fn request_eviction(&mut self, victim: &'static str, second: i64) {
         let mut held = hold(victim, SET);
         held.spec.victim_node = format!("node-{victim}");
         held.spec.requested_at = after(second);
@@ -95,7 +95,7 @@ impl Stage {
 
     /// Returns the state after a surge of `surge` replicas was written and recorded in the holds.
     pub(super) fn surged(victims: &[&'static str], surge: i32) -> Self {
-        let mut stage = Self::asked(victims);
+        let mut stage = Self::requested(victims);
         let awaited = victims.iter().map(|victim| format!("{victim}-uid")).collect();
         stage.deployment.surge = Some(SurgeRecord { surge, awaited, ..record() });
         stage.scaled(3 + surge);
@@ -115,15 +115,15 @@ impl Stage {
     }
 
     /// Adds a surge pod on `node-<name>` that became ready at second `since`.
-    pub(super) fn standing_in(mut self, name: &str, since: i64) -> Self {
+    pub(super) fn with_surge_pod(mut self, name: &str, since: i64) -> Self {
         self.pods.push(PodView { ready_since: Some(after(since)), ..pod(name, SET, &format!("node-{name}")) });
         self.now = self.now.max(after(since));
-        self.rest()
+        self.apply_status_updates()
     }
 
     /// Applies the planned status updates to the open holds.
-    pub(super) fn rest(mut self) -> Self {
-        for sequence in self.plan_closely().sequences {
+    pub(super) fn apply_status_updates(mut self) -> Self {
+        for sequence in self.plan_with_live_read().sequences {
             if let [crate::action::Action::UpdateHold { hold, status }, ..] = &sequence[..]
                 && !status.phase.is_released()
             {
@@ -136,7 +136,7 @@ impl Stage {
 
     /// Gives the pod the lowest deletion cost, recorded as written by Belay.
     pub(super) fn mark_for_scale_down(&mut self, name: &'static str) {
-        self.values.insert(name, VICTIM);
+        self.values.insert(name, HELD_POD_COST);
         if let Some(pod) = self.find(name) {
             pod.scale_down_mark = ScaleDownMark::Lowest;
         }
@@ -216,7 +216,7 @@ impl Stage {
     }
 
     /// Reconciles as the controller does, with a live read if the first plan requests one.
-    pub(super) fn plan_closely(&self) -> Plan {
+    pub(super) fn plan_with_live_read(&self) -> Plan {
         let plan = self.plan();
         if !plan.needs_live_pods {
             return plan;
@@ -227,7 +227,7 @@ impl Stage {
     }
 
     pub(super) fn words(&self) -> Vec<Vec<String>> {
-        in_words(&self.plan_closely())
+        describe_plan(&self.plan_with_live_read())
     }
 }
 

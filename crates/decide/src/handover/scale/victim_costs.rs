@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 
 use crate::action::Action;
-use crate::cost::{COST_ANNOTATION, CostOwner, CostPod, VICTIM, removal};
+use crate::cost::{COST_ANNOTATION, CostOwner, CostPod, HELD_POD_COST, removal};
 use crate::handover::{LivePod, Plan, Workload};
 use crate::ownership::{self, Key, Removals};
 use crate::view::{ObjectRef, ScaleDownMark};
@@ -25,7 +25,7 @@ pub(super) struct DesiredMarks<'a> {
 }
 
 /// Adds and removes marks to match `wanted`. Returns whether every wanted pod that can be marked already is.
-pub(super) fn keep(
+pub(super) fn sync_marks(
     workload: &Workload<'_>,
     live: Option<&[LivePod]>,
     wanted: &DesiredMarks<'_>,
@@ -47,9 +47,9 @@ pub(super) fn keep(
     let mut all = true;
     for live in pods {
         let scale_down_mark = ScaleDownMark::read(live.value.as_deref(), &live.record);
-        let is_open = scale_down_mark == ScaleDownMark::Free && !matches!(live.pod.cost_owner, CostOwner::OtherPart(_));
+        let is_open = scale_down_mark == ScaleDownMark::Free && !matches!(live.pod.cost_owner, CostOwner::Handover(_));
         if is_open && wanted.marked.contains(&*live.pod.uid) {
-            plan.add(wanted.guard.iter().cloned().chain(write(live, Some(VICTIM), now)).collect());
+            plan.add(wanted.guard.iter().cloned().chain(write(live, Some(HELD_POD_COST), now)).collect());
             all = false;
         } else if is_ours(scale_down_mark) && !wanted.kept.contains(&*live.pod.uid) {
             plan.add(write(live, None, now).into_iter().collect());
@@ -67,7 +67,7 @@ fn write(live: &LivePod, value: Option<i32>, now: Timestamp) -> Option<Action> {
     let present = live.value.iter().map(|value| (key.clone(), value.to_string())).collect();
     let desired = BTreeMap::from([(key, value.map(|value| value.to_string()))]);
     let outcome = ownership::reconcile(&live.record, &present, &desired, &mut Removals::default(), now);
-    let changes = outcome.write_of_pod(&live.record);
+    let changes = outcome.to_patch(&live.record);
     let pod = ObjectRef {
         namespace: live.pod.namespace.to_string(),
         name: live.pod.name.to_string(),

@@ -2,14 +2,14 @@
 
 use crate::action::Action;
 use crate::policy::OnFailure;
-use crate::testing::{OLD, Scene, VICTIM, after, hold, in_words, pod};
+use crate::testing::{OLD, Scene, VICTIM, after, describe_plan, hold, pod};
 use crate::view::hold::{HoldStatus, Outcome, Phase};
 use crate::view::{IntOrPercent, Strategy};
 
 /// Asserts the planned status and Event reasons for a scene's only hold.
-fn ends(table: Vec<(&str, Scene, &[&str])>) {
+fn check_actions(table: Vec<(&str, Scene, &[&str])>) {
     for (name, scene, expected) in table {
-        assert_eq!(in_words(&scene.plan()).concat(), expected, "{name}");
+        assert_eq!(describe_plan(&scene.plan()).concat(), expected, "{name}");
     }
 }
 
@@ -34,9 +34,9 @@ fn recreate(scene: Scene) -> Scene {
 }
 
 #[test]
-fn a_victim_is_released_when_it_has_a_successor() {
+fn hold_is_released_when_pod_is_replaced() {
     let terminating = |scene: Scene| scene.with(|scene| scene.victim().terminating = true);
-    ends(vec![
+    check_actions(vec![
         ("the replacement is available", Scene::ready_for(0), HANDED_OVER),
         ("even at the deadline", at(600, Scene::ready_for(0)), HANDED_OVER),
         (
@@ -67,8 +67,8 @@ fn a_victim_is_released_when_it_has_a_successor() {
 
 #[test]
 fn a_hold_ends_when_there_is_nothing_to_wait_for() {
-    let bent = |bend: fn(&mut Scene)| Scene::asked().with(bend);
-    ends(vec![
+    let bent = |bend: fn(&mut Scene)| Scene::requested().with(bend);
+    check_actions(vec![
         ("another client deleted the pod", bent(|scene| scene.victim().terminating = true), VICTIM_GONE),
         ("the pod is gone", bent(|scene| scene.pods.clear()), VICTIM_GONE),
         (
@@ -87,7 +87,7 @@ fn a_hold_ends_when_there_is_nothing_to_wait_for() {
 }
 
 #[test]
-fn a_hold_goes_on_where_no_new_one_would_begin() {
+fn open_hold_continues_when_workload_becomes_unsupported() {
     let bends: [fn(&mut Scene); 2] = [
         |scene| scene.deployment.paused = true,
         |scene| {
@@ -97,8 +97,8 @@ fn a_hold_goes_on_where_no_new_one_would_begin() {
     ];
     let blocked = &["web-7d9f-x-web7d9fx: Active HandoverBlocked", "event: EvictionHeld", "warning: HandoverBlocked"];
     for bend in bends {
-        ends(vec![
-            ("nothing can be restarted", Scene::asked().with(bend), blocked),
+        check_actions(vec![
+            ("nothing can be restarted", Scene::requested().with(bend), blocked),
             (
                 "the replacement starts",
                 Scene::starting().with(bend),
@@ -109,7 +109,7 @@ fn a_hold_goes_on_where_no_new_one_would_begin() {
         ]);
     }
     let two = Scene::starting().with(|scene| scene.deployment.replicas = 2);
-    ends(vec![(
+    check_actions(vec![(
         "a second pod of the old revision serves",
         two.with(|scene| scene.pods.push(pod("z", OLD, "node-3"))),
         HANDED_OVER,
@@ -121,7 +121,7 @@ fn a_hold_ends_when_its_deployment_is_gone() {
     use crate::handover::HandoverRules;
     use crate::handover::plan::Input;
     use crate::handover::reconcile::reconcile;
-    let scene = Scene::asked();
+    let scene = Scene::requested();
     let plan = reconcile(&Input {
         workload: None,
         protection: None,
@@ -131,11 +131,11 @@ fn a_hold_ends_when_its_deployment_is_gone() {
         rules: &HandoverRules::default(),
         now: scene.now,
     });
-    assert_eq!(in_words(&plan).concat(), VICTIM_GONE);
+    assert_eq!(describe_plan(&plan).concat(), VICTIM_GONE);
 }
 
 #[test]
-fn a_template_that_was_put_back_is_not_fought_over() {
+fn reverted_restart_is_retried_only_once() {
     let second = Scene::reverted().with(|scene| scene.deployment.records[0].second_try = true);
     let undone = Scene::reverted().with(|scene| scene.deployment.records.clear());
     let again = &[
@@ -143,7 +143,7 @@ fn a_template_that_was_put_back_is_not_fought_over() {
         "template: slot a, records web-7d9f-x-uid",
         "warning: RestartRenewed",
     ];
-    ends(vec![
+    check_actions(vec![
         ("once", Scene::reverted(), again),
         ("once, and the record with it", undone.clone(), again),
         ("twice, by the hold", undone.with(|scene| scene.holds[0].status.reverted_at = Some(after(0))), REVERTED),
@@ -168,19 +168,19 @@ fn a_template_that_was_put_back_is_not_fought_over() {
 
 #[test]
 fn a_hold_expires_at_its_deadline_and_not_before() {
-    ends(vec![
-        ("nothing was done, the leader was dead", at(600, Scene::asked()), EXPIRED),
+    check_actions(vec![
+        ("nothing was done, the leader was dead", at(600, Scene::requested()), EXPIRED),
         ("the replacement never becomes available", at(600, Scene::starting()), EXPIRED),
         ("Recreate, and the pod does not terminate", recreate(at(600, Scene::rolling())), EXPIRED),
         ("long after", at(6000, Scene::starting()), EXPIRED),
         (
             "the pod was evicted and replaced while no controller was running",
-            at(600, Scene::asked().with(|scene| scene.victim().uid = "another-uid".into())),
+            at(600, Scene::requested().with(|scene| scene.victim().uid = "another-uid".into())),
             EXPIRED,
         ),
     ]);
     for seconds in [0, 599] {
-        let words = in_words(&at(seconds, Scene::starting()).plan()).concat();
+        let words = describe_plan(&at(seconds, Scene::starting()).plan()).concat();
         assert_eq!(words, ["web-7d9f-x-web7d9fx: Active ReplacementStarting"], "after {seconds} s");
     }
 }
@@ -193,10 +193,10 @@ fn a_failed_handover_is_rolled_back_once_before_the_release() {
         "warning: HandoverRolledBack",
     ];
     let marked = |scene: Scene| roll_back(scene).with(|scene| scene.deployment.records[0].rolled_back = true);
-    ends(vec![
+    check_actions(vec![
         ("the deadline passed", roll_back(at(600, Scene::starting())), undone),
         ("Release leaves the template alone", at(600, Scene::starting()), EXPIRED),
-        ("there is no restart to roll back", roll_back(at(600, Scene::asked())), EXPIRED),
+        ("there is no restart to roll back", roll_back(at(600, Scene::requested())), EXPIRED),
         (
             "another client changed the slot",
             roll_back(at(600, Scene::starting())).with(|scene| scene.deployment.slot = Some("b".into())),
@@ -241,39 +241,31 @@ fn released(scene: Scene) -> Scene {
 }
 
 #[test]
-fn a_released_hold_is_completed_when_its_victim_is_gone_and_the_workload_whole() {
+fn hold_completes_when_pod_is_gone_and_workload_available() {
     const COMPLETED: &[&str] = &["web-7d9f-x-web7d9fx: Completed "];
     let gone = |scene: Scene| released(scene).with(|scene| drop(scene.pods.remove(0)));
-    ends(vec![
+    check_actions(vec![
         ("the pod still exists", released(Scene::ready_for(0)), &[]),
-        (
-            "the pod is terminating",
-            released(Scene::ready_for(0)).with(|scene| scene.victim().terminating = true),
-            &[],
-        ),
+        ("the pod is terminating", released(Scene::ready_for(0)).with(|scene| scene.victim().terminating = true), &[]),
         ("the pod is gone, its replacement is available", gone(Scene::ready_for(0)), COMPLETED),
         ("the pod is gone, its replacement is starting", gone(Scene::starting()), &[]),
         ("the pod is gone, no replacement exists", gone(Scene::restarted()), &[]),
         ("the replacement never becomes available", at(600, gone(Scene::starting())), COMPLETED),
-        (
-            "the Deployment is paused",
-            gone(Scene::starting()).with(|scene| scene.deployment.paused = true),
-            COMPLETED,
-        ),
+        ("the Deployment is paused", gone(Scene::starting()).with(|scene| scene.deployment.paused = true), COMPLETED),
         (
             "a pod with the same name and a different UID is a replacement",
-            released(Scene::asked()).with(|scene| scene.victim().uid = "another-uid".into()),
+            released(Scene::requested()).with(|scene| scene.victim().uid = "another-uid".into()),
             COMPLETED,
         ),
     ]);
     assert_eq!(gone(Scene::starting()).plan().wake_at, Some(after(600)), "ten minutes after the release");
     let soon = gone(Scene::ready_for(3)).with(|scene| scene.deployment.min_ready_seconds = 10);
     assert_eq!(soon.plan().wake_at, Some(after(7)));
-    assert_eq!(in_words(&soon.plan()), [[""; 0]; 0]);
+    assert_eq!(describe_plan(&soon.plan()), [[""; 0]; 0]);
 }
 
 #[test]
-fn history_is_kept_for_its_time_and_no_longer() {
+fn completed_hold_is_deleted_after_history_ttl() {
     let completed = |scene: Scene| {
         scene.with(|scene| {
             scene.holds[0].status.phase = Phase::Completed;
@@ -281,7 +273,7 @@ fn history_is_kept_for_its_time_and_no_longer() {
         })
     };
     let long = 3_600 * 24 * 30;
-    ends(vec![
+    check_actions(vec![
         ("an hour is not over", at(3609, completed(Scene::handed_over())), &[]),
         ("an hour is over", at(3610, completed(Scene::handed_over())), &["web-7d9f-x-web7d9fx: delete"]),
         ("the pod was not evicted", at(long, completed(Scene::ready_for(0))), &["web-7d9f-x-web7d9fx: delete"]),
@@ -296,7 +288,7 @@ fn history_is_kept_for_its_time_and_no_longer() {
 }
 
 #[test]
-fn holds_end_each_for_itself() {
+fn holds_end_independently() {
     let scene = Scene::handed_over().with(|scene| {
         scene.pods.push(pod("web-7d9f-z", OLD, "node-1"));
         scene.holds.push(hold("web-7d9f-z", OLD));
@@ -310,16 +302,16 @@ fn holds_end_each_for_itself() {
         &["web-7d9f-x-web7d9fx: Released HandedOver", "event: EvictionReleased"],
         &["web-7d9f-z-web7d9fz: Released HandedOver", "event: EvictionReleased"],
     ];
-    assert_eq!(in_words(&scene.plan()), expected);
+    assert_eq!(describe_plan(&scene.plan()), expected);
 }
 
 #[test]
-fn an_eviction_that_passed_at_the_deadline_is_not_called_a_handover() {
+fn eviction_at_deadline_is_not_reported_as_handover() {
     // The client retried at the deadline, and the webhook allowed the eviction before the controller reconciled.
     let evicted = at(600, Scene::starting()).with(|scene| scene.victim().terminating = true);
     let gone = at(601, Scene::starting()).with(|scene| drop(scene.pods.remove(0)));
     let served = at(600, Scene::ready_for(0)).with(|scene| scene.victim().terminating = true);
-    ends(vec![
+    check_actions(vec![
         ("the pod is terminating, no pod is available", evicted, EXPIRED),
         ("the pod is gone, no pod is available", gone, EXPIRED),
         ("the pod is terminating, its replacement is available", served, HANDED_OVER),
@@ -327,7 +319,7 @@ fn an_eviction_that_passed_at_the_deadline_is_not_called_a_handover() {
 }
 
 /// Returns a scene in which the hold has expired and the replacement pod is unschedulable.
-fn homeless() -> Scene {
+fn expired_unschedulable() -> Scene {
     Scene::starting().with(|scene| {
         scene.holds[0].status.phase = Phase::Released;
         scene.holds[0].status.outcome = Some(Outcome::Expired);
@@ -339,22 +331,34 @@ fn homeless() -> Scene {
 }
 
 #[test]
-fn a_restart_that_no_node_takes_is_withdrawn_once_nobody_waits_for_it() {
+fn unschedulable_restart_is_rolled_back_after_release() {
     const WITHDRAWN: &[&str] = &["web-7d9f-x-web7d9fx: Released Expired", UNDONE, "warning: HandoverRolledBack"];
-    ends(vec![
-        ("the pod still exists, and the rollout is stuck", homeless(), WITHDRAWN),
-        ("protection was disabled", homeless().with(|scene| scene.protection = None), WITHDRAWN),
-        ("it is scheduled", homeless().with(|scene| scene.replacement().node = Some("node-2".into())), &[]),
-        ("it is not marked unschedulable", homeless().with(|scene| scene.replacement().unschedulable = false), &[]),
-        ("a user started a rollout", homeless().with(|scene| scene.deployment.revision = Some(3)), &[]),
-        ("already rolled back", homeless().with(|scene| scene.deployment.records[0].rolled_back = true), &[]),
-        ("Recreate adds no node affinity", recreate(homeless()), &[]),
+    check_actions(vec![
+        ("the pod still exists, and the rollout is stuck", expired_unschedulable(), WITHDRAWN),
+        ("protection was disabled", expired_unschedulable().with(|scene| scene.protection = None), WITHDRAWN),
+        (
+            "it is scheduled",
+            expired_unschedulable().with(|scene| scene.replacement().node = Some("node-2".into())),
+            &[],
+        ),
+        (
+            "it is not marked unschedulable",
+            expired_unschedulable().with(|scene| scene.replacement().unschedulable = false),
+            &[],
+        ),
+        ("a user started a rollout", expired_unschedulable().with(|scene| scene.deployment.revision = Some(3)), &[]),
+        (
+            "already rolled back",
+            expired_unschedulable().with(|scene| scene.deployment.records[0].rolled_back = true),
+            &[],
+        ),
+        ("Recreate adds no node affinity", recreate(expired_unschedulable()), &[]),
     ]);
 }
 
 #[test]
-fn a_withdrawal_that_fails_is_tried_again_in_the_same_words() {
-    let again = homeless().with(|scene| {
+fn rollback_retry_does_not_change_status() {
+    let again = expired_unschedulable().with(|scene| {
         let Action::UpdateHold { status, .. } = scene.plan().sequences.concat().swap_remove(0) else {
             panic!("the hold is written first");
         };
@@ -367,9 +371,9 @@ fn a_withdrawal_that_fails_is_tried_again_in_the_same_words() {
 }
 
 #[test]
-fn a_handover_whose_victim_went_at_the_deadline_is_rolled_back_where_the_policy_says_so() {
+fn rollback_policy_applies_after_eviction_at_deadline() {
     let late = at(600, Scene::starting()).with(|scene| scene.victim().terminating = true);
-    ends(vec![
+    check_actions(vec![
         ("Release leaves the template", late.clone(), EXPIRED),
         (
             "RollBack restores it",

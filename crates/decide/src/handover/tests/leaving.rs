@@ -9,7 +9,7 @@ use crate::handover::reconcile::reconcile;
 use crate::handover::{HandoverRules, Workload};
 use crate::node_removal::{NodeRemoval, SignalSummary};
 use crate::policy::{Mode, Trigger};
-use crate::testing::{OLD, START, Scene, VICTIM, after, hold, in_words, pod, runner};
+use crate::testing::{OLD, START, Scene, VICTIM, after, describe_plan, hold, pod, runner};
 use crate::view::Strategy;
 use crate::view::hold::{HoldTrigger, HoldView, Outcome, Phase};
 
@@ -33,7 +33,7 @@ fn cordoned() -> Case {
 }
 
 /// Returns a proactive hold for the pod.
-fn begun() -> HoldView {
+fn proactive_hold() -> HoldView {
     let mut hold = hold(VICTIM, OLD);
     hold.spec.trigger = HoldTrigger::NodeRemoval;
     hold.spec.evictor = String::new();
@@ -82,7 +82,7 @@ impl Case {
 }
 
 #[test]
-fn a_handover_begins_by_itself_for_a_serving_pod_whose_node_is_about_to_go() {
+fn node_removal_starts_handover_of_serving_pod() {
     let begins = vec![vec!["web-7d9f-x: hold, Doom", "event: NodeAboutToGo"]];
     let nothing: Vec<Vec<&str>> = Vec::new();
     let table = [
@@ -122,15 +122,15 @@ fn a_handover_begins_by_itself_for_a_serving_pod_whose_node_is_about_to_go() {
         ),
     ];
     for (name, case, expected) in table {
-        assert_eq!(in_words(&case.plan()), *expected, "{name}");
+        assert_eq!(describe_plan(&case.plan()), *expected, "{name}");
     }
 }
 
 #[test]
-fn one_hold_is_made_for_a_victim_until_its_node_has_stayed_in_between() {
+fn pod_gets_no_new_hold_until_previous_one_completes() {
     for phase in [Phase::Pending, Phase::Active, Phase::Released, Phase::Completed] {
         let mut case = cordoned();
-        let mut hold = begun();
+        let mut hold = proactive_hold();
         hold.status.phase = phase;
         case.scene.holds.push(hold);
         assert_eq!(case.deadlines().len(), usize::from(phase == Phase::Completed), "{phase:?}");
@@ -143,7 +143,7 @@ fn several_pods_of_one_workload_begin_together() {
         case.scene.deployment.replicas = 2;
         case.scene.pods.push(pod("web-7d9f-a", OLD, "node-1"));
     });
-    let words = in_words(&case.plan());
+    let words = describe_plan(&case.plan());
     assert_eq!(
         words.iter().map(|step| &*step[0]).collect::<Vec<_>>(),
         ["web-7d9f-a: hold, Doom", "web-7d9f-x: hold, Doom"]
@@ -151,7 +151,7 @@ fn several_pods_of_one_workload_begin_together() {
 }
 
 #[test]
-fn a_signal_has_to_stand_for_a_while_and_is_looked_at_again_then() {
+fn signal_must_be_stable_before_handover_starts() {
     let case = cordoned().with(|case| case.node = Some(leaving(after(-29))));
     let plan = case.plan();
     assert_eq!((plan.sequences.len(), plan.wake_at), (0, Some(after(1))));
@@ -159,7 +159,7 @@ fn a_signal_has_to_stand_for_a_while_and_is_looked_at_again_then() {
 }
 
 #[test]
-fn a_node_that_goes_at_a_time_of_its_own_is_not_waited_for() {
+fn notice_period_skips_stability_wait() {
     let noticed = |since, seconds| {
         let notice = Some(SignedDuration::from_secs(seconds));
         cordoned().with(|case| case.node = Some(NodeRemoval { notice, ..leaving(since) }))
@@ -170,7 +170,7 @@ fn a_node_that_goes_at_a_time_of_its_own_is_not_waited_for() {
 }
 
 #[test]
-fn a_hold_ends_with_the_node_of_its_victim_whoever_asked_for_it() {
+fn requested_hold_expires_with_notice_period() {
     let mut case = cordoned();
     case.scene.holds.push(hold(VICTIM, OLD));
     case.node = Some(NodeRemoval { notice: Some(SignedDuration::from_secs(90)), ..leaving(START) });
@@ -181,14 +181,14 @@ fn a_hold_ends_with_the_node_of_its_victim_whoever_asked_for_it() {
     });
     assert_eq!((records.unwrap()[0].deadline, plan.wake_at), (after(90), Some(after(90))));
     case.scene.now = after(90);
-    assert_eq!(in_words(&case.plan())[0], ["web-7d9f-x-web7d9fx: Released Expired", "warning: HandoverFailed"]);
+    assert_eq!(describe_plan(&case.plan())[0], ["web-7d9f-x-web7d9fx: Released Expired", "warning: HandoverFailed"]);
 }
 
 #[test]
-fn a_hold_that_began_by_itself_restarts_once_and_does_not_tell_of_an_evictor() {
+fn proactive_hold_restarts_without_eviction_held_event() {
     let mut case = cordoned();
-    case.scene.holds.push(begun());
-    let words = in_words(&case.plan());
+    case.scene.holds.push(proactive_hold());
+    let words = describe_plan(&case.plan());
     assert_eq!(
         words,
         [[
@@ -200,14 +200,14 @@ fn a_hold_that_began_by_itself_restarts_once_and_does_not_tell_of_an_evictor() {
 }
 
 #[test]
-fn a_signal_that_is_gone_before_anything_began_takes_the_hold_with_it() {
+fn hold_is_deleted_if_signal_clears_before_handover() {
     let withdrawn = ["web-7d9f-x-web7d9fx: delete", "event: NodeStays"];
     let stays = |bend: &dyn Fn(&mut Case)| {
         let mut case = cordoned();
-        case.scene.holds.push(begun());
+        case.scene.holds.push(proactive_hold());
         case.node = None;
         bend(&mut case);
-        in_words(&case.plan()).concat()
+        describe_plan(&case.plan()).concat()
     };
     assert_eq!(stays(&|_| {}), withdrawn);
     assert_eq!(stays(&|case| case.scene.holds[0].status.phase = Phase::Active), withdrawn, "still waiting");
@@ -227,7 +227,7 @@ fn a_signal_that_is_gone_before_anything_began_takes_the_hold_with_it() {
 }
 
 #[test]
-fn after_one_that_came_to_nothing_no_other_begins_by_itself() {
+fn failed_proactive_handover_prevents_further_ones() {
     for (outcome, begins) in [
         (Outcome::Expired, false),
         (Outcome::Failed, false),
@@ -237,7 +237,7 @@ fn after_one_that_came_to_nothing_no_other_begins_by_itself() {
         (Outcome::VictimGone, true),
     ] {
         let mut case = cordoned();
-        let mut former = begun();
+        let mut former = proactive_hold();
         former.name = "former".into();
         former.spec.victim_uid = "former-uid".into();
         former.spec.victim_node = "node-0".into();
@@ -257,15 +257,15 @@ fn after_one_that_came_to_nothing_no_other_begins_by_itself() {
 }
 
 #[test]
-fn a_pod_that_came_back_to_its_node_is_left_there_until_that_has_stayed_however_long_and_whoever_leads() {
-    let mut former = begun();
+fn replacement_on_same_node_is_skipped_until_signal_clears() {
+    let mut former = proactive_hold();
     former.spec.victim_uid = "former-uid".into();
     (former.status.phase, former.status.outcome) = (Phase::Completed, Some(Outcome::HandedOver));
     former.status.completed_at = Some(after(10));
     // One day later, with a controller that first observed the signal a minute ago.
     let mut case = cordoned().with(|case| (case.scene.now, case.scene.holds) = (after(86_400), vec![former]));
     case.node = Some(leaving(after(86_340)));
-    assert_eq!(in_words(&case.plan()), [[""; 0]; 0]);
+    assert_eq!(describe_plan(&case.plan()), [[""; 0]; 0]);
 
     let stayed = case.clone().with(|case| case.node = None).plan();
     let [Action::UpdateHold { status, .. }] = &stayed.sequences.concat()[..] else { panic!("{stayed:?}") };
@@ -274,7 +274,7 @@ fn a_pod_that_came_back_to_its_node_is_left_there_until_that_has_stayed_however_
 }
 
 /// Generates a node's signal (none, soft or hard) and its duration in seconds.
-fn said() -> impl proptest::strategy::Strategy<Value = (Option<bool>, i64)> {
+fn signal_periods() -> impl proptest::strategy::Strategy<Value = (Option<bool>, i64)> {
     (proptest::option::of(any::<bool>()), 1..30_i64)
 }
 
@@ -284,7 +284,7 @@ proptest! {
     /// Each hard signal is shorter than the stability period, and is followed by a soft signal or none.
     #[test]
     fn flapping_signals_start_no_handover(
-        pattern in proptest::collection::vec(said(), 1..40),
+        pattern in proptest::collection::vec(signal_periods(), 1..40),
         scales in any::<bool>(),
     ) {
         let mut case = cordoned();
@@ -299,7 +299,7 @@ proptest! {
             last = Some(soft);
             let now = case.scene.now;
             let judged = soft.map(|soft| SignalSummary { by: "a signal".into(), soft, notice: None, deadline: None, only_cordoned: false,});
-            case.node = judged.map(|judged| NodeRemoval::seen(case.node.as_ref(), judged, now));
+            case.node = judged.map(|judged| NodeRemoval::observe(case.node.as_ref(), judged, now));
             prop_assert_eq!(case.deadlines(), []);
             // Reconcile again just before the signal changes.
             case.scene.now = now + SignedDuration::from_secs(seconds) - SignedDuration::from_millis(1);
@@ -322,7 +322,7 @@ proptest! {
         for (soft, seconds) in pattern {
             let now = case.scene.now;
             let judged = soft.map(|soft| SignalSummary { by: "a signal".into(), soft, notice: None, deadline: None, only_cordoned: false,});
-            case.node = judged.map(|judged| NodeRemoval::seen(case.node.as_ref(), judged, now));
+            case.node = judged.map(|judged| NodeRemoval::observe(case.node.as_ref(), judged, now));
             case.scene.now = now + SignedDuration::from_secs(seconds);
             for _ in 0..2 {
                 let is_hard = case.node.as_ref().is_some_and(|node| !node.soft);
@@ -331,7 +331,7 @@ proptest! {
                         Action::CreateHold { spec, .. } => {
                             prop_assert!(is_hard, "a soft signal triggered a restart");
                             prop_assert!(case.scene.holds.is_empty(), "a second hold");
-                            case.scene.holds.push(HoldView { spec, ..begun() });
+                            case.scene.holds.push(HoldView { spec, ..proactive_hold() });
                         }
                         Action::DeleteHold { .. } => case.scene.holds.clear(),
                         Action::UpdateHold { status, .. } => case.scene.holds[0].status = status,
@@ -351,7 +351,7 @@ proptest! {
 }
 
 #[test]
-fn a_deadline_that_a_notice_shortens_is_written_down_and_outlives_who_saw_the_notice() {
+fn deadline_shortened_by_notice_survives_leader_change() {
     let deadlines = |case: &Case| {
         let updates = case.plan().sequences.concat().into_iter().filter_map(|action| match action {
             Action::UpdateHold { status, .. } => Some(status.deadline),
@@ -363,7 +363,7 @@ fn a_deadline_that_a_notice_shortens_is_written_down_and_outlives_who_saw_the_no
         let node = NodeRemoval { notice: Some(SignedDuration::from_secs(90)), ..leaving(since) };
         Case { scene, node: Some(node), rules: HandoverRules::default() }
     };
-    assert_eq!(deadlines(&noticed(Scene::asked(), START)), [Some(after(90))], "in the hold's first status update");
+    assert_eq!(deadlines(&noticed(Scene::requested(), START)), [Some(after(90))], "in the hold's first status update");
     let mut waiting = Scene::restarted();
     let told = Case { node: None, ..noticed(waiting.clone(), START) }.plan().sequences.concat();
     if let Some(Action::UpdateHold { status, .. }) = told.first() {

@@ -1,7 +1,7 @@
 //! Restart handovers, from the recorded hold to the rollout.
 
 use crate::action::Action;
-use crate::testing::{NEW, OLD, Scene, VICTIM, after, hold, in_words, pod, record, replica_set};
+use crate::testing::{NEW, OLD, Scene, VICTIM, after, describe_plan, hold, pod, record, replica_set};
 use crate::view::handover::HandoverRecord;
 use crate::view::hold::{HoldStatus, Phase};
 use crate::view::{ObjectRef, PodPhase, Strategy};
@@ -10,7 +10,7 @@ use crate::view::{ObjectRef, PodPhase, Strategy};
 fn check(table: Vec<(&str, Scene, &[&str])>) {
     for (name, scene, expected) in table {
         let plan = scene.plan();
-        assert_eq!(in_words(&plan).join(&String::new()), expected, "{name}");
+        assert_eq!(describe_plan(&plan).join(&String::new()), expected, "{name}");
     }
 }
 
@@ -30,8 +30,8 @@ fn a_steady_workload_is_restarted_once() {
         })
     };
     check(vec![
-        ("RollingUpdate", Scene::asked(), RESTART),
-        ("Recreate", Scene::asked().with(|scene| scene.deployment.strategy = Strategy::Recreate), RESTART),
+        ("RollingUpdate", Scene::requested(), RESTART),
+        ("Recreate", Scene::requested().with(|scene| scene.deployment.strategy = Strategy::Recreate), RESTART),
         (
             "the hold was updated but the restart failed: both are retried, without a duplicate Event",
             active(|_| ()),
@@ -39,7 +39,7 @@ fn a_steady_workload_is_restarted_once() {
         ),
         (
             "the slot is the other one",
-            Scene::asked().with(|scene| {
+            Scene::requested().with(|scene| {
                 scene.deployment.slot = Some("a".into());
                 scene.sets[0].slot = Some("a".into());
             }),
@@ -52,7 +52,7 @@ fn a_steady_workload_is_restarted_once() {
         ),
         (
             "records of other pods are kept",
-            Scene::asked().with(|scene| {
+            Scene::requested().with(|scene| {
                 scene.deployment.records = vec![HandoverRecord { victim: "earlier".into(), ..record() }];
             }),
             &[
@@ -66,8 +66,8 @@ fn a_steady_workload_is_restarted_once() {
 }
 
 #[test]
-fn a_restart_carries_what_makes_it_safe() {
-    let scene = Scene::asked().with(|scene| {
+fn restart_includes_preconditions_and_record() {
+    let scene = Scene::requested().with(|scene| {
         scene.now = after(3);
         scene.protection.as_mut().unwrap().settings.field_manager = Some("flux-client-side-apply".into());
     });
@@ -101,9 +101,9 @@ fn a_restart_carries_what_makes_it_safe() {
 }
 
 #[test]
-fn the_event_of_a_hold_says_who_asks_and_until_when() {
+fn eviction_held_event_reports_user_and_deadline() {
     let note = |evictor: &str| {
-        let scene = Scene::asked().with(|scene| scene.holds[0].spec.evictor = evictor.into());
+        let scene = Scene::requested().with(|scene| scene.holds[0].spec.evictor = evictor.into());
         let notes = scene.plan().sequences.concat().into_iter().find_map(|action| match action {
             Action::Event(event) if event.reason == "EvictionHeld" => {
                 Some((event.note, event.related.expect("the held pod").uid))
@@ -123,7 +123,7 @@ fn the_event_of_a_hold_says_who_asks_and_until_when() {
 }
 
 /// Applies the planned status updates to the scene's hold.
-fn resting(scene: Scene) -> Scene {
+fn apply_status_updates(scene: Scene) -> Scene {
     scene.with(|scene| {
         let plan = scene.plan();
         for action in plan.sequences.concat() {
@@ -135,9 +135,9 @@ fn resting(scene: Scene) -> Scene {
 }
 
 #[test]
-fn what_is_awaited_is_written_down_once() {
+fn waiting_status_is_written_once() {
     let recreate = |scene: Scene| scene.with(|scene| scene.deployment.strategy = Strategy::Recreate);
-    let release = Scene::asked().with(|scene| {
+    let release = Scene::requested().with(|scene| {
         scene.deployment.revision = Some(2);
         scene.sets.push(replica_set(NEW, 2, None));
     });
@@ -154,12 +154,12 @@ fn what_is_awaited_is_written_down_once() {
         ("a user's rollout replaces a pod of an old revision: no restart", release, "ReplacementNotCreated"),
         (
             "a user's rollout to the pod's revision is in progress: no restart until it completes",
-            Scene::asked().with(|scene| scene.deployment.status.replicas = 2),
+            Scene::requested().with(|scene| scene.deployment.status.replicas = 2),
             "ReleaseUnderWay",
         ),
         (
             "the Deployment controller has not seen the newest spec: no restart",
-            Scene::asked().with(|scene| scene.deployment.generation = 2),
+            Scene::requested().with(|scene| scene.deployment.generation = 2),
             "RolloutNotObserved",
         ),
     ];
@@ -167,23 +167,23 @@ fn what_is_awaited_is_written_down_once() {
         let pending = scene.holds[0].status.phase == Phase::Pending;
         let mut expected = vec![format!("web-7d9f-x-web7d9fx: Active {reason}")];
         expected.extend(pending.then(|| "event: EvictionHeld".to_owned()));
-        assert_eq!(in_words(&scene.plan()), [expected], "{name}");
+        assert_eq!(describe_plan(&scene.plan()), [expected], "{name}");
 
-        let resting = resting(scene);
-        assert_eq!(in_words(&resting.plan()), [[""; 0]; 0], "{name}: a second reconcile writes nothing");
+        let resting = apply_status_updates(scene);
+        assert_eq!(describe_plan(&resting.plan()), [[""; 0]; 0], "{name}: a second reconcile writes nothing");
         assert!(resting.plan().wake_at.is_some_and(|at| at > resting.now), "{name}: the hold is requeued");
     }
 }
 
 #[test]
-fn the_restart_is_noted_in_the_hold_when_it_is_seen() {
-    assert_eq!(resting(Scene::rolling()).holds[0].status.restarted_at, Some(after(1)));
+fn observed_restart_is_recorded_in_hold() {
+    assert_eq!(apply_status_updates(Scene::rolling()).holds[0].status.restarted_at, Some(after(1)));
     let stripped = Scene::rolling().with(|scene| scene.deployment.records.clear());
-    assert_eq!(resting(stripped).holds[0].status.restarted_at, None, "the time is unknown");
+    assert_eq!(apply_status_updates(stripped).holds[0].status.restarted_at, None, "the time is unknown");
 }
 
 #[test]
-fn the_next_look_is_at_whichever_comes_first() {
+fn requeue_is_at_availability_or_deadline() {
     let soon = Scene::ready_for(4).with(|scene| scene.deployment.min_ready_seconds = 30);
     let late = Scene::ready_for(4).with(|scene| scene.deployment.min_ready_seconds = 3600);
     assert_eq!(soon.plan().wake_at, Some(after(26)), "the replacement counts as available");
@@ -192,17 +192,17 @@ fn the_next_look_is_at_whichever_comes_first() {
 }
 
 #[test]
-fn one_restart_serves_two_victims() {
+fn one_restart_replaces_two_held_pods() {
     // A scale-down left two pods of the newest revision for a moment; both are drained.
     let sibling = "web-7d9f-z";
     let mut second = hold(sibling, OLD);
     second.spec.requested_at = after(1);
-    let scene = Scene::asked().with(|scene| {
+    let scene = Scene::requested().with(|scene| {
         scene.pods.push(pod(sibling, OLD, "node-1"));
         scene.holds.insert(0, second);
     });
     let expected: [&[&str]; 2] = [RESTART, &["web-7d9f-z-web7d9fz: Active AwaitingRestart", "event: EvictionHeld"]];
-    assert_eq!(in_words(&scene.plan()), expected, "the older hold triggers the restart");
+    assert_eq!(describe_plan(&scene.plan()), expected, "the older hold triggers the restart");
 
     let rolling = Scene::rolling().with(|scene| {
         scene.pods.push(pod(sibling, OLD, "node-1"));
@@ -212,11 +212,11 @@ fn one_restart_serves_two_victims() {
         &["web-7d9f-x-web7d9fx: Active ReplacementNotCreated"],
         &["web-7d9f-z-web7d9fz: Active ReplacementNotCreated", "event: EvictionHeld"],
     ];
-    assert_eq!(in_words(&rolling.plan()), expected, "its rollout replaces both");
+    assert_eq!(describe_plan(&rolling.plan()), expected, "its rollout replaces both");
 }
 
 #[test]
-fn a_lingering_victim_and_its_drained_successor_each_get_their_restart() {
+fn drained_replacement_restarts_while_old_pod_terminates() {
     // The first pod terminates slowly, and its replacement's node is drained too.
     let scene = Scene::handed_over().with(|scene| {
         scene.leaving.push("node-2");
@@ -236,7 +236,7 @@ fn a_lingering_victim_and_its_drained_successor_each_get_their_restart() {
         "template: slot b, records web-7d9f-x-uid web-58c6-y-uid",
         "event: HandoverStarted",
     ]];
-    assert_eq!(in_words(&scene.plan()), expected);
+    assert_eq!(describe_plan(&scene.plan()), expected);
 }
 
 #[test]
@@ -258,14 +258,14 @@ fn a_restart_is_never_made_a_third_time() {
         ),
     ];
     for (name, scene) in table {
-        let words = in_words(&scene.plan()).concat();
+        let words = describe_plan(&scene.plan()).concat();
         assert!(!words.iter().any(|word| word.starts_with("template")), "{name}: {words:?}");
         assert_eq!(words[0], "web-7d9f-x-web7d9fx: Released Reverted", "{name}");
     }
 }
 
 #[test]
-fn a_deployment_older_than_the_hold_is_neither_restarted_nor_called_reverted() {
+fn stale_deployment_is_not_restarted_or_seen_as_reverted() {
     // Another controller restarted the Deployment and updated the hold. This controller's Deployment cache is stale.
     let noted = |from_revision| {
         Scene::restarted().with(|scene| {
@@ -283,14 +283,14 @@ fn a_deployment_older_than_the_hold_is_neither_restarted_nor_called_reverted() {
 }
 
 #[test]
-fn a_hold_never_restarts_a_successor_of_its_deployment() {
-    let scene = Scene::asked().with(|scene| scene.deployment.uid = "another-web".into());
+fn hold_never_restarts_recreated_deployment() {
+    let scene = Scene::requested().with(|scene| scene.deployment.uid = "another-web".into());
     let expected: [&[&str]; 1] = [&["web-7d9f-x-web7d9fx: Released VictimGone", "event: EvictionReleased"]];
-    assert_eq!(in_words(&scene.plan()), expected);
+    assert_eq!(describe_plan(&scene.plan()), expected);
 }
 
 #[test]
-fn the_order_of_the_caches_changes_nothing() {
+fn cache_order_does_not_affect_plan() {
     let mut scene = Scene::ready_for(1).with(|scene| {
         scene.deployment.min_ready_seconds = 30;
         let starting = scene.replacement().clone();

@@ -22,7 +22,7 @@ fn check(table: Vec<(&str, Scene, &str)>) {
 }
 
 #[test]
-fn a_workload_at_rest_is_steady() {
+fn rolled_out_workload_is_steady() {
     let bent = |bend: fn(&mut Scene)| Scene::quiet().with(bend);
     check(vec![
         ("one available pod of the newest revision", Scene::quiet(), "Steady"),
@@ -39,7 +39,7 @@ fn a_workload_at_rest_is_steady() {
 }
 
 #[test]
-fn the_newest_revision_is_known_only_when_everybody_agrees() {
+fn newest_revision_needs_matching_slot_and_generation() {
     let bent = |bend: fn(&mut Scene)| Scene::rolling().with(bend);
     check(vec![
         ("revision, slot and generation agree", Scene::rolling(), "Rolling: ReplacementNotCreated"),
@@ -72,7 +72,7 @@ fn the_newest_revision_is_known_only_when_everybody_agrees() {
 }
 
 #[test]
-fn a_victim_is_served_only_by_an_available_pod_of_the_newest_revision_on_a_node_that_stays() {
+fn replacement_must_be_newest_available_and_on_stable_node() {
     let bent = |bend: fn(&mut Scene)| Scene::ready_for(0).with(bend);
     let waiting = |seconds| Scene::ready_for(seconds).with(|scene| scene.deployment.min_ready_seconds = 10);
     check(vec![
@@ -110,7 +110,7 @@ fn a_victim_is_served_only_by_an_available_pod_of_the_newest_revision_on_a_node_
 }
 
 #[test]
-fn what_is_lacking_is_told_of_the_pod_that_is_nearest_to_serving() {
+fn reason_describes_most_advanced_replacement() {
     let candidate = |name: &str, bend: fn(&mut PodView)| {
         let mut candidate = pod(name, NEW, "node-2");
         bend(&mut candidate);

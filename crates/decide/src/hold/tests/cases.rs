@@ -8,16 +8,12 @@ pub(super) fn released_hold(phase: Phase) -> HoldView {
 }
 
 /// Returns the cases that are allowed without storing in-memory state or a record.
-pub(super) fn let_through() -> Vec<(&'static str, Case, &'static str)> {
-    let quiet = || Case::of(Scene::quiet());
-    let bent = |bend: fn(&mut Scene)| Case::of(Scene::quiet().with(bend));
+pub(super) fn allowed_cases() -> Vec<(&'static str, Case, &'static str)> {
+    let quiet = || Case::new(Scene::quiet());
+    let bent = |bend: fn(&mut Scene)| Case::new(Scene::quiet().with(bend));
     let lossy = Strategy::RollingUpdate { max_surge: IntOrPercent::Int(0), max_unavailable: IntOrPercent::Int(1) };
     vec![
-        (
-            "an excluded namespace",
-            quiet().with(|case| case.namespace = "kube-system"),
-            "ExcludedNamespace",
-        ),
+        ("an excluded namespace", quiet().with(|case| case.namespace = "kube-system"), "ExcludedNamespace"),
         (
             "an exclusion comes before everything else that could be wrong",
             quiet().with(|case| (case.namespace, case.synced) = ("belay-system", false)),
@@ -54,7 +50,7 @@ pub(super) fn let_through() -> Vec<(&'static str, Case, &'static str)> {
         ),
         (
             "a strategy that deletes the only pod first",
-            Case::of(Scene::quiet().with(|scene| scene.deployment.strategy = lossy)),
+            Case::new(Scene::quiet().with(|scene| scene.deployment.strategy = lossy)),
             "LossyStrategy",
         ),
     ]
@@ -63,59 +59,59 @@ pub(super) fn let_through() -> Vec<(&'static str, Case, &'static str)> {
 /// Returns the cases that release the pod for the rest of its drain.
 pub(super) fn released() -> Vec<(&'static str, Case, &'static str)> {
     let twice = || Scene::reverted().with(|scene| scene.deployment.records[0].second_try = true);
-    let late = |scene: Scene| Case::of(scene).asked_ago(600);
+    let late = |scene: Scene| Case::new(scene).requested_ago(600);
     vec![
         (
             "this replica released it before",
-            Case::of(Scene::starting()).asked_ago(5).with(|case| case.memory.as_mut().unwrap().released = true),
+            Case::new(Scene::starting()).requested_ago(5).with(|case| case.memory.as_mut().unwrap().released = true),
             "Released",
         ),
         (
             "the hold is released in the API",
-            Case::of(Scene::quiet().with(|scene| scene.holds = vec![released_hold(Phase::Released)])),
+            Case::new(Scene::quiet().with(|scene| scene.holds = vec![released_hold(Phase::Released)])),
             "Released",
         ),
         (
             "a completed hold of a pod that is still there stays released",
-            Case::of(Scene::quiet().with(|scene| scene.holds = vec![released_hold(Phase::Completed)])),
+            Case::new(Scene::quiet().with(|scene| scene.holds = vec![released_hold(Phase::Completed)])),
             "Released",
         ),
-        ("the replacement is available on another node", Case::of(Scene::ready_for(0)), "ReplacementAvailable"),
+        ("the replacement is available on another node", Case::new(Scene::ready_for(0)), "ReplacementAvailable"),
         (
             "an available replacement counts even when the hold was never recorded",
-            Case::of(Scene::ready_for(0).with(|scene| scene.holds.clear())),
+            Case::new(Scene::ready_for(0).with(|scene| scene.holds.clear())),
             "ReplacementAvailable",
         ),
         (
             "a second after the last minReadySeconds is late enough",
-            Case::of(Scene::ready_for(30).with(|scene| scene.deployment.min_ready_seconds = 30)),
+            Case::new(Scene::ready_for(30).with(|scene| scene.deployment.min_ready_seconds = 30)),
             "ReplacementAvailable",
         ),
         ("the recorded deadline has come", late(Scene::starting().with(|s| s.now = after(600))), "DeadlinePassed"),
         (
             "a replica that starts after the recorded deadline does not hold again",
-            Case::of(Scene::starting().with(|scene| {
+            Case::new(Scene::starting().with(|scene| {
                 (scene.now, scene.holds[0].status.last_requested_at) = (after(600), Some(after(540)));
             })),
             "DeadlinePassed",
         ),
         (
             "the deadline on the Deployment counts where the hold was deleted",
-            Case::of(Scene::starting().with(|scene| {
+            Case::new(Scene::starting().with(|scene| {
                 scene.now = after(600);
                 scene.holds.clear();
             }))
-            .asked_ago(300),
+            .requested_ago(300),
             "DeadlinePassed",
         ),
         (
             "the limit has passed by uptime, though the wall clock was set back an hour",
-            Case::of(Scene::starting()).asked_ago(600).with(|case| case.scene.now = after(-3600)),
+            Case::new(Scene::starting()).requested_ago(600).with(|case| case.scene.now = after(-3600)),
             "DeadlinePassed",
         ),
         (
             "the limit has passed by the wall clock, though the process slept",
-            Case::of(Scene::starting()).asked_ago(5).with(|case| case.scene.now = after(600)),
+            Case::new(Scene::starting()).requested_ago(5).with(|case| case.scene.now = after(600)),
             "DeadlinePassed",
         ),
         (
@@ -126,11 +122,11 @@ pub(super) fn released() -> Vec<(&'static str, Case, &'static str)> {
             })),
             "DeadlinePassed",
         ),
-        ("an unrecorded hold ends after the grace period", Case::of(Scene::quiet()).asked_ago(30), "NotRecorded"),
-        ("the template was reverted twice, and the rollback is complete", Case::of(twice()), "Reverted"),
+        ("an unrecorded hold ends after the grace period", Case::new(Scene::quiet()).requested_ago(30), "NotRecorded"),
+        ("the template was reverted twice, and the rollback is complete", Case::new(twice()), "Reverted"),
         (
             "the template was reverted twice, and the rollback is in progress",
-            Case::of(twice().with(|scene| scene.deployment.status.replicas = 2)),
+            Case::new(twice().with(|scene| scene.deployment.status.replicas = 2)),
             "Reverted",
         ),
     ]
@@ -142,43 +138,43 @@ pub(super) fn holds() -> Vec<(&'static str, Case, &'static str, &'static str)> {
     vec![
         (
             "nothing was done yet",
-            Case::of(Scene::quiet()),
+            Case::new(Scene::quiet()),
             "AwaitingRestart",
             "waiting for Belay to restart Deployment web to replace this pod",
         ),
         (
             "nothing was done yet, Recreate",
-            Case::of(recreate(Scene::asked())),
+            Case::new(recreate(Scene::requested())),
             "AwaitingRestart",
             "waiting for Belay to restart Deployment web; strategy Recreate stops this pod first",
         ),
         (
             "the restart was written",
-            Case::of(Scene::restarted()),
+            Case::new(Scene::restarted()),
             "RolloutNotObserved",
             "waiting for Deployment web to start rolling out its latest spec",
         ),
         (
             "a rollout to the held pod's revision is in progress",
-            Case::of(Scene::asked().with(|scene| scene.deployment.status.available = 0)),
+            Case::new(Scene::requested().with(|scene| scene.deployment.status.available = 0)),
             "ReleaseUnderWay",
             "waiting for the current rollout of Deployment web to complete",
         ),
         (
             "there is no new pod",
-            Case::of(Scene::rolling()),
+            Case::new(Scene::rolling()),
             "ReplacementNotCreated",
             "the replacement pod has not been created yet",
         ),
         (
             "there is no new pod, Recreate",
-            Case::of(recreate(Scene::rolling())),
+            Case::new(recreate(Scene::rolling())),
             "VictimTerminatesFirst",
             "the pod must terminate before it is replaced (strategy Recreate)",
         ),
         (
             "the new pod fits nowhere",
-            Case::of(Scene::starting().with(|scene| {
+            Case::new(Scene::starting().with(|scene| {
                 let replacement = scene.replacement();
                 (replacement.node, replacement.unschedulable) = (None, true);
             })),
@@ -187,19 +183,19 @@ pub(super) fn holds() -> Vec<(&'static str, Case, &'static str, &'static str)> {
         ),
         (
             "the new pod starts",
-            Case::of(Scene::starting()),
+            Case::new(Scene::starting()),
             "ReplacementStarting",
             "replacement pod web-58c6-y is starting",
         ),
         (
             "the new pod runs",
-            Case::of(Scene::starting().with(|scene| scene.replacement().phase = PodPhase::Running)),
+            Case::new(Scene::starting().with(|scene| scene.replacement().phase = PodPhase::Running)),
             "ReplacementNotReady",
             "replacement pod web-58c6-y is not available yet",
         ),
         (
             "the new pod runs, and must be ready for a while",
-            Case::of(Scene::starting().with(|scene| {
+            Case::new(Scene::starting().with(|scene| {
                 scene.replacement().phase = PodPhase::Running;
                 scene.deployment.min_ready_seconds = 30;
             })),
@@ -208,19 +204,19 @@ pub(super) fn holds() -> Vec<(&'static str, Case, &'static str, &'static str)> {
         ),
         (
             "the new pod is ready, a second before minReadySeconds are over",
-            Case::of(Scene::ready_for(29).with(|scene| scene.deployment.min_ready_seconds = 30)),
+            Case::new(Scene::ready_for(29).with(|scene| scene.deployment.min_ready_seconds = 30)),
             "ReplacementNotAvailable",
             "replacement pod web-58c6-y is not available yet (minReadySeconds: 30)",
         ),
         (
             "the new pod is available on a node that is also being removed",
-            Case::of(Scene::ready_for(10).with(|scene| scene.leaving.push("node-2"))),
+            Case::new(Scene::ready_for(10).with(|scene| scene.leaving.push("node-2"))),
             "ReplacementOnDoomedNode",
             "replacement pod web-58c6-y is on node node-2, which is also being removed",
         ),
         (
             "the new pod is available on the held pod's node, which was not cordoned",
-            Case::of(Scene::ready_for(10).with(|scene| {
+            Case::new(Scene::ready_for(10).with(|scene| {
                 scene.leaving.clear();
                 scene.replacement().node = Some("node-1".into());
             })),

@@ -3,8 +3,8 @@
 use super::*;
 
 /// Returns a request at `second`, after a one-minute hold ended with `outcome` and its restart was rolled back.
-fn after_it(outcome: Outcome, second: i64) -> Case {
-    Case::of(Scene::reverted().with(|scene| {
+fn request_after_release(outcome: Outcome, second: i64) -> Case {
+    Case::new(Scene::reverted().with(|scene| {
         let hold = &mut scene.holds[0];
         hold.spec.deadline = after(60);
         hold.status = hold.status.released(outcome, "why".into(), after(30));
@@ -14,19 +14,19 @@ fn after_it(outcome: Outcome, second: i64) -> Case {
 }
 
 #[test]
-fn a_request_after_abandon_after_has_a_deadline_of_its_own() {
-    let expired = |second| after_it(Outcome::Expired, second);
+fn request_after_abandon_after_gets_new_deadline() {
+    let expired = |second| request_after_release(Outcome::Expired, second);
     let noted = |case: Case| case.with(|case| case.scene.holds[0].status.last_requested_at = Some(after(100)));
     let by = |trigger, case: Case| case.with(|case| case.scene.holds[0].spec.trigger = trigger);
-    let released_long_ago = expired(900).asked_ago(900).with(|case| {
-        case.memory = case.memory.map(|memory| Memory { last: memory.first.uptime, released: true, ..memory });
+    let released_long_ago = expired(900).requested_ago(900).with(|case| {
+        case.memory = case.memory.map(|memory| LocalHoldState { last: memory.first.uptime, released: true, ..memory });
     });
     for (name, case, deadline) in [
         ("within the time", expired(360), None),
         ("after it", expired(361), Some(961)),
         ("another replica received a request in between", noted(expired(459)), None),
         ("and none since", noted(expired(461)), Some(1061)),
-        ("this replica received requests throughout, but none was recorded", expired(900).asked_ago(900), None),
+        ("this replica received requests throughout, but none was recorded", expired(900).requested_ago(900), None),
         ("this replica released it in the drain before", released_long_ago, Some(1500)),
         (
             "the hold is not kept any more, the record is",
@@ -36,8 +36,12 @@ fn a_request_after_abandon_after_has_a_deadline_of_its_own() {
         ("the first request after a proactive hold", by(HoldTrigger::NodeRemoval, expired(70)), Some(670)),
         ("a proactive hold with an earlier request", noted(by(HoldTrigger::NodeRemoval, expired(110))), None),
         ("an EvictionRequest was active until the release", by(HoldTrigger::EvictionRequest, expired(389)), None),
-        ("opted out and in again: what is left of the drain's time", after_it(Outcome::NotNeeded, 40), Some(60)),
-        ("nothing is left of it", after_it(Outcome::NotNeeded, 60), None),
+        (
+            "opted out and in again: what is left of the drain's time",
+            request_after_release(Outcome::NotNeeded, 40),
+            Some(60),
+        ),
+        ("nothing is left of it", request_after_release(Outcome::NotNeeded, 60), None),
     ] {
         let decision = case.decide();
         assert_eq!(decision.answer.held().map(|held| held.deadline), deadline.map(after), "{name}");
@@ -46,9 +50,9 @@ fn a_request_after_abandon_after_has_a_deadline_of_its_own() {
 }
 
 #[test]
-fn a_pause_keeps_a_new_drain_from_being_held_and_not_one_that_has_begun() {
+fn paused_deployment_prevents_new_holds_only() {
     let paused = |case: Case| case.with(|case| case.scene.deployment.paused = true).decide().answer.reason();
-    assert_eq!(paused(Case::of(Scene::starting())), "ReplacementStarting");
-    assert_eq!(paused(Case::of(Scene::asked())), "HandoverBlocked");
-    assert_eq!(paused(after_it(Outcome::Expired, 361)), "Paused");
+    assert_eq!(paused(Case::new(Scene::starting())), "ReplacementStarting");
+    assert_eq!(paused(Case::new(Scene::requested())), "HandoverBlocked");
+    assert_eq!(paused(request_after_release(Outcome::Expired, 361)), "Paused");
 }

@@ -14,7 +14,7 @@ use crate::view::hold::Phase;
 
 /// One request, and the cache contents when it arrives.
 #[derive(Clone, Debug)]
-struct Question {
+struct CachedRequest {
     /// Since the last request, in seconds.
     elapsed: u64,
     /// The wall clock.
@@ -29,7 +29,7 @@ struct Question {
     dry_run: bool,
 }
 
-impl Question {
+impl CachedRequest {
     fn scene(&self) -> Scene {
         let mut scene = match self.scene {
             0 => Scene::quiet(),
@@ -80,7 +80,7 @@ impl Question {
         scene
     }
 
-    fn decide(&self, memory: Option<&Memory>, now: Moment) -> Decision {
+    fn decide(&self, memory: Option<&LocalHoldState>, now: Moment) -> Decision {
         let scene = self.scene();
         let workload = scene.workload();
         let facts = Facts {
@@ -89,7 +89,7 @@ impl Question {
             workload: Some(&workload),
             protection: scene.protection.as_ref(),
             hold: scene.holds.first(),
-            mistake: None,
+            opt_in_error: None,
             controller_is_stopped: false,
         };
         let request = Request { namespace: "shop", name: VICTIM, uid: None, dry_run: self.dry_run, evictor: "drainer" };
@@ -97,7 +97,7 @@ impl Question {
     }
 }
 
-fn questions() -> impl Strategy<Value = Question> {
+fn cached_requests() -> impl Strategy<Value = CachedRequest> {
     let phase = prop_oneof![
         4 => Just(Phase::Pending), 4 => Just(Phase::Active), 1 => Just(Phase::Released), 1 => Just(Phase::Completed),
     ];
@@ -114,7 +114,7 @@ fn questions() -> impl Strategy<Value = Question> {
         flags,
         prop::bool::weighted(0.1),
     )
-        .prop_map(|(elapsed, wall, scene, hold, record, limit, flags, dry_run)| Question {
+        .prop_map(|(elapsed, wall, scene, hold, record, limit, flags, dry_run)| CachedRequest {
             elapsed,
             wall,
             scene,
@@ -149,8 +149,8 @@ proptest! {
     /// - No pod is held without a record beyond the grace period, or after a release.
     /// - A dry run stores nothing.
     #[test]
-    fn holds_end_for_any_cache_contents(questions in vec(questions(), 1..30)) {
-        let mut memory: Option<Memory> = None;
+    fn holds_end_for_any_cache_contents(questions in vec(cached_requests(), 1..30)) {
+        let mut memory: Option<LocalHoldState> = None;
         let mut first: Option<(u64, u64)> = None;
         let mut released = false;
         let mut uptime = 1_000;
@@ -175,7 +175,7 @@ proptest! {
             }
             let scene = question.scene();
             let Drain { hold, record, .. } =
-                Drain::of(&scene.pods[0].uid, memory.as_ref(), scene.holds.first(), &scene.deployment, pause, now);
+                Drain::current(&scene.pods[0].uid, memory.as_ref(), scene.holds.first(), &scene.deployment, pause, now);
             let deadlines = [hold.map(|hold| hold.spec.deadline), record.map(|record| record.deadline)];
             if let Some(held) = decision.answer.held() {
                 prop_assert!(!released, "held after a release");

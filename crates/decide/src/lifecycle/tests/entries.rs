@@ -11,7 +11,7 @@ fn others(count: usize) -> Value {
 }
 
 #[test]
-fn a_pod_gets_the_entry_where_it_has_room_and_may_have_one() {
+fn entry_is_added_only_if_allowed() {
     let ours = json!({ "name": RESPONDER, "priority": PRIORITY });
     let table = [
         ("none", None, None, Some("/spec/evictionResponders")),

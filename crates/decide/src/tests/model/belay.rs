@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::cluster::{Cache, Lag, Seen};
-use super::laws::{watch_hold, watch_plan};
+use super::cluster::{Cache, ClusterState, Lag};
+use super::invariants::{check_hold_update, check_plan};
 use super::{ByUid, Queue, World};
 use crate::action::Action;
 use crate::answer::{Allowed, Answer};
-use crate::drain::{Memory, Moment};
+use crate::drain::{LocalHoldState, Moment};
 use crate::handover::HandoverRules;
 use crate::handover::plan::{Input, Plan};
 use crate::handover::reconcile::reconcile;
@@ -26,12 +26,12 @@ pub(super) const HISTORY: SignedDuration = SignedDuration::from_hours(1);
 #[derive(Debug, Default)]
 pub(super) struct Replica {
     /// Number of restarts.
-    pub(super) life: u32,
+    pub(super) restart_count: u32,
     /// Start time, in true time.
     pub(super) started: i64,
     /// Seconds that the replica's wall clock is ahead.
     pub(super) offset: i64,
-    pub(super) memory: ByUid<Memory>,
+    pub(super) memory: ByUid<LocalHoldState>,
     pub(super) queue: Queue,
     pub(super) cache: Cache,
 }
@@ -45,7 +45,7 @@ pub(super) struct Leader {
 
 /// One eviction request.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Ask {
+pub(super) struct EvictionAttempt {
     /// Index of the replica that receives the request.
     pub(super) replica: usize,
     /// Index into the existing pods.
@@ -76,11 +76,11 @@ impl World {
     }
 
     /// Computes the replica's decision without applying it.
-    fn answer(&mut self, ask: &Ask, reversed: bool) -> Option<(Decision, Moment, Seen)> {
+    fn answer(&mut self, ask: &EvictionAttempt, reversed: bool) -> Option<(Decision, Moment, ClusterState)> {
         let target = self.api.pods.get(ask.pod)?.view.clone();
         let protection = self.protection();
         let replica = &mut self.replicas[ask.replica];
-        let seen = replica.cache.look(&self.history, ask.lag);
+        let seen = replica.cache.read(&self.history, ask.lag);
         let now = Moment {
             wall: after(self.time + replica.offset),
             uptime: Duration::from_secs(u64::try_from(self.time - replica.started).unwrap_or(0)),
@@ -102,7 +102,7 @@ impl World {
                 workload: Some(&workload),
                 protection: Some(&protection),
                 hold: seen.holds.iter().find(|hold| hold.spec.victim_uid == *target.uid),
-                mistake: None,
+                opt_in_error: None,
                 controller_is_stopped: false,
             },
             replica.memory.get(&*target.uid),
@@ -112,13 +112,13 @@ impl World {
     }
 
     /// Simulates an eviction request. Returns the response, or `None` if the pod does not exist.
-    pub(super) fn ask(&mut self, ask: Ask) -> Option<Answer> {
+    pub(super) fn request_eviction(&mut self, ask: EvictionAttempt) -> Option<Answer> {
         let (decision, now, seen) = self.answer(&ask, false)?;
         let again = self.answer(&ask, true).map(|(decision, ..)| decision);
         assert_eq!(again.as_ref(), Some(&decision), "the same input gives the same answer, in any order of the caches");
 
         let victim = self.api.pods[ask.pod].view.clone();
-        self.watch_answer(&ask, &victim, &decision, now, &seen);
+        self.check_decision(&ask, &victim, &decision, now, &seen);
         let Decision { answer, memory, record } = decision;
         let replica = &mut self.replicas[ask.replica];
         if let Some(memory) = memory {
@@ -132,7 +132,7 @@ impl World {
                 .map(crate::view::hold::HoldView::object);
             // With a stale view of an earlier drain's hold, the hold is not replaced and this record is lost.
             let stays = self.api.hold_of(&spec.victim_uid).filter(|hold| Some(hold.object()) != earlier);
-            self.laws.durable &= stays.is_none_or(|hold| after(self.time) < hold.spec.deadline);
+            self.invariants.durable &= stays.is_none_or(|hold| after(self.time) < hold.spec.deadline);
             if self.config.prompt_records {
                 self.api.create_hold(earlier.as_ref(), spec, after(self.time));
             } else {
@@ -142,7 +142,7 @@ impl World {
         if matches!(answer, Answer::Allow(_)) && !ask.dry_run && !ask.refused_later {
             self.terminate(ask.pod);
         }
-        self.see();
+        self.record_state();
         Some(answer)
     }
 
@@ -154,22 +154,27 @@ impl World {
         }
         let (earlier, spec) = queue.remove(0);
         if lost {
-            self.laws.durable = false;
+            self.invariants.durable = false;
         } else {
             self.api.create_hold(earlier.as_ref(), spec, after(self.time));
         }
-        self.see();
+        self.record_state();
     }
 
     /// Replaces a replica with a new one that has no in-memory state.
     pub(super) fn restart(&mut self, replica: usize) {
         let old = &mut self.replicas[replica];
-        self.laws.durable &= old.queue.is_empty();
-        *old = Replica { life: old.life + 1, started: self.time, offset: old.offset, ..Replica::default() };
+        self.invariants.durable &= old.queue.is_empty();
+        *old = Replica {
+            restart_count: old.restart_count + 1,
+            started: self.time,
+            offset: old.offset,
+            ..Replica::default()
+        };
     }
 
     /// Returns the controller's plan for a cached state.
-    pub(super) fn plan(&self, seen: &Seen, now: Timestamp, reversed: bool) -> Plan {
+    pub(super) fn plan(&self, seen: &ClusterState, now: Timestamp, reversed: bool) -> Plan {
         let workload = seen.workload(reversed);
         let protection = self.protection();
         let mut holds: Vec<_> = seen
@@ -186,13 +191,13 @@ impl World {
     }
 
     /// Runs one reconcile and applies its actions. Returns the number of attempted writes.
-    pub(super) fn lead(&mut self, who: usize, lag: Lag, fault: Option<Fault>) -> usize {
+    pub(super) fn run_controller(&mut self, who: usize, lag: Lag, fault: Option<Fault>) -> usize {
         let leader = &mut self.leaders[who];
         let now = after(self.time + leader.offset);
-        let seen = leader.cache.look(&self.history, lag);
+        let seen = leader.cache.read(&self.history, lag);
         let plan = self.plan(&seen, now, false);
         assert_eq!(self.plan(&seen, now, true), plan, "the same input gives the same plan, in any order of the caches");
-        watch_plan(&plan, &seen);
+        check_plan(&plan, &seen);
         let mut writes = 0;
         for sequence in plan.sequences {
             for action in sequence {
@@ -202,7 +207,7 @@ impl World {
                 let struck = fault.filter(|fault| fault.write == writes);
                 writes += 1;
                 let performed = struck.is_none_or(|fault| fault.performed) && self.apply(action);
-                self.see();
+                self.record_state();
                 if !performed || struck.is_some() {
                     break;
                 }
@@ -219,7 +224,7 @@ impl World {
                 let version = self.api.next().to_string();
                 let found = self.api.holds.iter_mut().find(|one| is(&hold, &one.uid, &one.resource_version));
                 let Some(found) = found else { return false };
-                watch_hold(&found.status, &status);
+                check_hold_update(&found.status, &status);
                 if found.status != status {
                     (found.status, found.resource_version) = (status, version);
                 }
@@ -234,7 +239,8 @@ impl World {
             }
             Action::DeleteReplicaSet { set } => {
                 let sets = &mut self.api.sets;
-                let Some(index) = sets.iter().position(|one| is(&set, &one.view.uid, &one.seen().resource_version))
+                let Some(index) =
+                    sets.iter().position(|one| is(&set, &one.view.uid, &one.current_view().resource_version))
                 else {
                     return false;
                 };
@@ -247,7 +253,7 @@ impl World {
                     return false;
                 }
                 assert_ne!(target.slot, slot, "a template patch that changes nothing");
-                let victim = self.laws.watch_patch(&target.records, &records);
+                let victim = self.invariants.check_patch(&target.records, &records);
                 let phase = self.api.hold_of(&victim).map(|hold| hold.status.phase);
                 // An unschedulable restart is reverted even after the release, but no restart starts then.
                 let taken_back = records.iter().any(|record| record.victim == victim && record.rolled_back);
@@ -262,10 +268,10 @@ impl World {
             | Action::DeleteOwner { .. }
             | Action::CreateHold { .. }
             | Action::Surge { .. }
-            | Action::NoteSurge { .. }
+            | Action::UpdateSurgeRecord { .. }
             | Action::CopySurge { .. }
             | Action::Scale { .. }
-            | Action::NoteRequest { .. }
+            | Action::RecordRequest { .. }
             | Action::Respond { .. }) => panic!("unexpected action for a Restart handover: {other:?}"),
             Action::Event(_) => {}
         }

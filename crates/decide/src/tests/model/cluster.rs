@@ -15,14 +15,14 @@ use crate::view::{DeploymentView, IntOrPercent, ObjectRef, PodPhase, PodView, Re
 pub(super) const NODES: [&str; 3] = ["node-1", "node-2", "node-3"];
 
 #[derive(Clone, Debug)]
-pub(super) struct Set {
+pub(super) struct ReplicaSet {
     pub(super) view: ReplicaSetView,
     /// The application version of the pod template.
     pub(super) release: u8,
     /// `spec.replicas`.
     pub(super) desired: i32,
     /// Annotation `deployment.kubernetes.io/desired-replicas`.
-    pub(super) asked: i32,
+    pub(super) desired_replicas_annotation: i32,
     /// The Deployment's records as copied to it: the Deployment controller copies all annotations to the newest
     /// ReplicaSet, and `kubectl rollout undo` copies them back.
     pub(super) records: Vec<HandoverRecord>,
@@ -45,9 +45,9 @@ pub(super) struct Pod {
     pub(super) gone_at: Option<i64>,
 }
 
-impl Set {
+impl ReplicaSet {
     /// Returns the ReplicaSet as a watch would currently show it.
-    pub(super) fn seen(&self) -> ReplicaSetView {
+    pub(super) fn current_view(&self) -> ReplicaSetView {
         let resource_version = format!("{:?} {}", self.view.revision, self.desired).into();
         ReplicaSetView { replicas: self.desired, resource_version, ..self.view.clone() }
     }
@@ -59,7 +59,7 @@ pub(super) struct Api {
     pub(super) deployment: DeploymentView,
     /// The application version of the Deployment's pod template.
     pub(super) release: u8,
-    pub(super) sets: Vec<Set>,
+    pub(super) sets: Vec<ReplicaSet>,
     pub(super) pods: Vec<Pod>,
     pub(super) cordoned: BTreeSet<&'static str>,
     pub(super) holds: Vec<HoldView>,
@@ -136,7 +136,7 @@ impl Api {
     }
 
     /// Returns whether another pod is available on a different node that is not cordoned.
-    pub(super) fn serves_beside(&self, victim: &PodView, now: Timestamp) -> bool {
+    pub(super) fn has_available_replacement(&self, victim: &PodView, now: Timestamp) -> bool {
         self.pods.iter().map(|pod| &pod.view).any(|pod| {
             pod.uid != victim.uid
                 && !pod.terminating
@@ -151,13 +151,13 @@ impl Api {
     }
 
     /// Returns the current objects, sharing unchanged ones with `before`.
-    pub(super) fn seen(&self, before: Option<&Seen>) -> Seen {
+    pub(super) fn state(&self, before: Option<&ClusterState>) -> ClusterState {
         fn shared<T: PartialEq>(before: Option<&Rc<T>>, now: T) -> Rc<T> {
             before.filter(|before| ***before == now).map_or_else(|| Rc::new(now), Rc::clone)
         }
-        Seen {
+        ClusterState {
             deployment: shared(before.map(|seen| &seen.deployment), self.deployment.clone()),
-            sets: shared(before.map(|seen| &seen.sets), self.sets.iter().map(Set::seen).collect()),
+            sets: shared(before.map(|seen| &seen.sets), self.sets.iter().map(ReplicaSet::current_view).collect()),
             pods: shared(before.map(|seen| &seen.pods), self.pods.iter().map(|pod| pod.view.clone()).collect()),
             cordoned: shared(before.map(|seen| &seen.cordoned), self.cordoned.clone()),
             holds: shared(before.map(|seen| &seen.holds), self.holds.clone()),
@@ -167,7 +167,7 @@ impl Api {
 
 /// The objects of each kind at one moment.
 #[derive(Clone, Debug)]
-pub(super) struct Seen {
+pub(super) struct ClusterState {
     pub(super) deployment: Rc<DeploymentView>,
     pub(super) sets: Rc<Vec<ReplicaSetView>>,
     pub(super) pods: Rc<Vec<PodView>>,
@@ -175,7 +175,7 @@ pub(super) struct Seen {
     pub(super) holds: Rc<Vec<HoldView>>,
 }
 
-impl Seen {
+impl ClusterState {
     /// Returns the workload as a cache presents it. `reversed` reverses the order of all lists.
     pub(super) fn workload(&self, reversed: bool) -> Workload<'_> {
         let open = self.holds.iter().filter(|hold| hold.status.phase != Phase::Completed);
@@ -208,13 +208,13 @@ pub(super) struct Cache {
 }
 
 impl Cache {
-    pub(super) fn look(&mut self, history: &[Seen], lag: Lag) -> Seen {
+    pub(super) fn read(&mut self, history: &[ClusterState], lag: Lag) -> ClusterState {
         let last = history.len() - 1;
         for (at, lag) in self.at.iter_mut().zip(lag) {
             *at = (*at).max(last.saturating_sub(usize::from(lag)));
         }
         let [deployment, sets, pods, cordoned, holds] = self.at.map(|at| &history[at]);
-        Seen {
+        ClusterState {
             deployment: Rc::clone(&deployment.deployment),
             sets: Rc::clone(&sets.sets),
             pods: Rc::clone(&pods.pods),

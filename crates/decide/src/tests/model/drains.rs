@@ -3,10 +3,10 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use super::belay::Ask;
+use super::belay::EvictionAttempt;
 use super::cluster::NODES;
 use super::histories::{Step, configs, lags};
-use super::people::Deed;
+use super::users::UserAction;
 use super::{Config, World};
 use crate::answer::{Allowed, Answer};
 use crate::policy::OnFailure;
@@ -16,10 +16,10 @@ use crate::view::handover::MAX_RECORDS;
 use crate::view::hold::{Outcome, Phase};
 
 /// Generates one second of activity without failures: controllers run in any order, repeatedly, with stale caches.
-fn bustle() -> impl Strategy<Value = Vec<Step>> {
-    let lead = (0..2_usize, lags()).prop_map(|(who, lag)| Step::Lead { who, lag, fault: None });
+fn activity() -> impl Strategy<Value = Vec<Step>> {
+    let lead = (0..2_usize, lags()).prop_map(|(who, lag)| Step::Reconcile { who, lag, fault: None });
     let ask = (0..2_usize, lags(), prop::bool::weighted(0.3)).prop_map(|(replica, lag, refused_later)| {
-        Step::Ask(Ask { replica, pod: 0, lag, dry_run: false, refused_later })
+        Step::Evict(EvictionAttempt { replica, pod: 0, lag, dry_run: false, refused_later })
     });
     let step = prop_oneof![
         1 => Just(Step::RollOut), 1 => Just(Step::Replicate), 1 => Just(Step::RunPods), 2 => lead, 2 => ask,
@@ -45,7 +45,7 @@ struct Drain {
 
 fn drains() -> impl Strategy<Value = Drain> {
     let release = prop::option::weighted(0.4, (0..12_usize, any::<bool>()));
-    (configs(), 0..15_u8, release, vec(bustle(), 1..25)).prop_map(|(config, startup, release, seconds)| {
+    (configs(), 0..15_u8, release, vec(activity(), 1..25)).prop_map(|(config, startup, release, seconds)| {
         // Allows for two slow replacements, because a rollout can supersede the restart just before it finishes.
         let config = Config { limit: 90, prompt_records: true, ..config };
         Drain { config, startup, release, seconds }
@@ -58,26 +58,32 @@ impl Drain {
         let alone = self.release.is_none();
         let mut world = World::new(self.config, Some(i64::from(self.startup)));
         let victim = world.api.pods[0].view.uid.to_string();
-        world.person(Deed::Cordon(0));
-        let first = world.ask(Ask { replica: 0, pod: 0, lag: [0; 5], dry_run: false, refused_later: false });
+        world.apply_user_action(UserAction::Cordon(0));
+        let first = world.request_eviction(EvictionAttempt {
+            replica: 0,
+            pod: 0,
+            lag: [0; 5],
+            dry_run: false,
+            refused_later: false,
+        });
         assert!(matches!(first, Some(Answer::Hold(_))), "{first:?}");
 
         let mut second = 0;
         while world.api.pod(&victim).is_some() {
             assert!(second < usize::try_from(world.config.limit).unwrap(), "the victim is still there");
             if let Some((_, strips)) = self.release.filter(|(at, _)| *at == second) {
-                world.person(Deed::Release { strips });
+                world.apply_user_action(UserAction::Deploy { strips });
             }
             for step in &self.seconds[second % self.seconds.len()] {
                 match step {
-                    Step::Ask(_) if world.api.pods.first().is_none_or(|pod| *pod.view.uid != *victim) => {}
-                    Step::Ask(ask) if alone => world.ask_served(*ask, true),
-                    Step::Ask(ask) => world.ask_served(Ask { lag: [0; 5], ..*ask }, false),
+                    Step::Evict(_) if world.api.pods.first().is_none_or(|pod| *pod.view.uid != *victim) => {}
+                    Step::Evict(ask) if alone => world.request_eviction_checked(*ask, true),
+                    Step::Evict(ask) => world.request_eviction_checked(EvictionAttempt { lag: [0; 5], ..*ask }, false),
                     step => world.step(*step),
                 }
                 world.check_service(alone);
             }
-            world.lead(second % 2, [0; 5], None);
+            world.run_controller(second % 2, [0; 5], None);
             for step in [Step::RollOut, Step::Replicate, Step::RunPods, Step::Replicate, Step::RollOut] {
                 world.step(step);
                 world.check_service(alone);
@@ -86,7 +92,7 @@ impl Drain {
             second += 1;
         }
         for _ in 0..60 {
-            world.lead(0, [0; 5], None);
+            world.run_controller(0, [0; 5], None);
             world.round();
             world.check_service(alone);
         }
@@ -95,7 +101,7 @@ impl Drain {
         let unknown = world.config.recreate && self.release.is_some() && status.outcome == Some(Outcome::VictimGone);
         assert!(status.outcome == Some(Outcome::HandedOver) || unknown, "{status:?}");
         assert_eq!(status.phase, Phase::Completed, "{status:?}");
-        let restarts = world.laws.restarts.get(&victim).copied().unwrap_or(0);
+        let restarts = world.invariants.restarts.get(&victim).copied().unwrap_or(0);
         assert!(restarts == 1 || self.release.is_some(), "{restarts} restarts");
     }
 }
@@ -103,10 +109,10 @@ impl Drain {
 impl World {
     /// Requests an eviction, and checks that it is only allowed if a replacement is available. `alone` means that
     /// there is no concurrent rollout.
-    fn ask_served(&mut self, ask: Ask, alone: bool) {
+    fn request_eviction_checked(&mut self, ask: EvictionAttempt, alone: bool) {
         let victim = self.api.pods[ask.pod].view.clone();
-        let served = self.api.serves_beside(&victim, after(self.time));
-        let answer = self.ask(ask);
+        let served = self.api.has_available_replacement(&victim, after(self.time));
+        let answer = self.request_eviction(ask);
         let allowed = matches!(answer, Some(Answer::Allow(_)));
         if allowed && !victim.terminating {
             assert!(!self.config.recreate, "with Recreate, only the Deployment may delete the pod: {answer:?}");
@@ -143,29 +149,29 @@ proptest! {
 fn hand_over(world: &mut World, second_asked: &mut usize) {
     let victim = world.api.pods[0].view.clone();
     let node = NODES.iter().position(|node| victim.node.as_deref() == Some(*node)).expect("it is bound");
-    world.person(Deed::Cordon(node));
+    world.apply_user_action(UserAction::Cordon(node));
     while world.api.pod(&victim.uid).is_some() {
         *second_asked += 1;
-        world.ask_served(
-            Ask { replica: *second_asked % 2, pod: 0, lag: [0; 5], dry_run: false, refused_later: false },
+        world.request_eviction_checked(
+            EvictionAttempt { replica: *second_asked % 2, pod: 0, lag: [0; 5], dry_run: false, refused_later: false },
             true,
         );
-        world.lead(0, [0; 5], None);
+        world.run_controller(0, [0; 5], None);
         world.round();
         world.check_service(true);
     }
     for _ in 0..20 {
-        world.lead(1, [0; 5], None);
+        world.run_controller(1, [0; 5], None);
         world.round();
     }
-    world.person(Deed::Uncordon(node));
+    world.apply_user_action(UserAction::Uncordon(node));
     let status = &world.api.hold_of(&victim.uid).expect("history is kept").status;
     assert_eq!((status.phase, status.outcome), (Phase::Completed, Some(Outcome::HandedOver)), "{status:?}");
-    assert_eq!(world.laws.restarts.get(&*victim.uid), Some(&1));
+    assert_eq!(world.invariants.restarts.get(&*victim.uid), Some(&1));
 }
 
 #[test]
-fn twenty_handovers_leave_one_replica_set_per_release() {
+fn twenty_handovers_leave_one_replica_set_per_app_version() {
     for recreate in [false, true] {
         let config = Config {
             recreate,
@@ -180,7 +186,7 @@ fn twenty_handovers_leave_one_replica_set_per_release() {
         for number in 0..20 {
             hand_over(&mut world, &mut seconds);
             if number == 9 {
-                world.person(Deed::Release { strips: false });
+                world.apply_user_action(UserAction::Deploy { strips: false });
                 for _ in 0..20 {
                     world.round();
                 }
@@ -189,6 +195,6 @@ fn twenty_handovers_leave_one_replica_set_per_release() {
         let releases: Vec<_> = world.api.sets.iter().map(|set| set.release).collect();
         assert_eq!(releases, [1, 2], "recreate {recreate}");
         assert_eq!(world.api.deployment.records.len(), MAX_RECORDS);
-        assert_eq!(world.laws.restarts.values().sum::<u32>(), 20);
+        assert_eq!(world.invariants.restarts.values().sum::<u32>(), 20);
     }
 }

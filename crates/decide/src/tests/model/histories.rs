@@ -6,9 +6,9 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 
-use super::belay::{Ask, Fault, HISTORY};
+use super::belay::{EvictionAttempt, Fault, HISTORY};
 use super::cluster::{Lag, NODES};
-use super::people::Deed;
+use super::users::UserAction;
 use super::{Config, World};
 use crate::policy::OnFailure;
 use crate::testing::runner;
@@ -24,10 +24,10 @@ pub(super) enum Step {
     RunPods,
     Advance(u8),
     /// Advances time past the history TTL.
-    Night,
+    ExpireHistory,
     /// Starts a handover: a client requests eviction of the oldest pod, the hold is recorded, and a leader reconciles it.
     Begin,
-    Ask(Ask),
+    Evict(EvictionAttempt),
     Flush {
         replica: usize,
         lost: bool,
@@ -38,12 +38,12 @@ pub(super) enum Step {
         whose: usize,
         ahead: i16,
     },
-    Lead {
+    Reconcile {
         who: usize,
         lag: Lag,
         fault: Option<Fault>,
     },
-    Person(Deed),
+    User(UserAction),
 }
 
 impl World {
@@ -54,27 +54,33 @@ impl World {
             Step::Replicate => self.replicate(),
             Step::RunPods => self.run_pods(),
             Step::Advance(seconds) => self.advance(i64::from(seconds)),
-            Step::Night => {
+            Step::ExpireHistory => {
                 self.advance(HISTORY.as_secs() + 1);
-                self.laws.drains_are_over();
+                self.invariants.end_drains();
             }
             Step::Begin => {
-                self.ask(Ask { replica: 0, pod: 0, lag: [0; 5], dry_run: false, refused_later: true });
+                self.request_eviction(EvictionAttempt {
+                    replica: 0,
+                    pod: 0,
+                    lag: [0; 5],
+                    dry_run: false,
+                    refused_later: true,
+                });
                 self.flush(0, false);
-                self.lead(0, [0; 5], None);
+                self.run_controller(0, [0; 5], None);
             }
-            Step::Ask(ask) => drop(self.ask(ask)),
+            Step::Evict(ask) => drop(self.request_eviction(ask)),
             Step::Flush { replica, lost } => self.flush(replica, lost),
             Step::Restart(replica) => self.restart(replica),
             Step::Clock { whose, ahead } => {
-                self.laws.clocks &= ahead == 0;
+                self.invariants.clocks_correct &= ahead == 0;
                 match whose {
                     0 | 1 => self.replicas[whose].offset = i64::from(ahead),
                     _ => self.leaders[whose - 2].offset = i64::from(ahead),
                 }
             }
-            Step::Lead { who, lag, fault } => drop(self.lead(who, lag, fault)),
-            Step::Person(deed) => self.person(deed),
+            Step::Reconcile { who, lag, fault } => drop(self.run_controller(who, lag, fault)),
+            Step::User(deed) => self.apply_user_action(deed),
         }
     }
 
@@ -86,7 +92,7 @@ impl World {
             let victims: Vec<usize> = (0..self.api.pods.len())
                 .filter(|pod| {
                     let view = &self.api.pods[*pod].view;
-                    !view.terminating && self.laws.held.contains_key(&*view.uid)
+                    !view.terminating && self.invariants.held.contains_key(&*view.uid)
                 })
                 .collect();
             if victims.is_empty() {
@@ -95,18 +101,24 @@ impl World {
             assert!(self.time <= until, "still held after {} s of eviction requests", self.config.limit);
             for pod in victims {
                 let replica = usize::from(self.time % 2 == 0);
-                self.ask(Ask { replica, pod, lag: [0; 5], dry_run: false, refused_later: false });
+                self.request_eviction(EvictionAttempt {
+                    replica,
+                    pod,
+                    lag: [0; 5],
+                    dry_run: false,
+                    refused_later: false,
+                });
                 self.flush(replica, false);
             }
             if led {
-                self.lead(0, [0; 5], None);
+                self.run_controller(0, [0; 5], None);
             }
             self.round();
         }
     }
 
     /// Corrects the leaders' clocks, and runs until neither Kubernetes nor Belay has work left.
-    fn come_to_rest(&mut self) {
+    fn settle(&mut self) {
         for leader in &mut self.leaders {
             leader.offset = 0;
         }
@@ -114,7 +126,7 @@ impl World {
         for pause in [0, 3_600, 3_600, HISTORY.as_secs(), 3_600] {
             self.advance(pause);
             for _ in 0..12 {
-                self.lead(0, [0; 5], None);
+                self.run_controller(0, [0; 5], None);
                 self.round();
             }
         }
@@ -142,9 +154,10 @@ pub(super) fn lags() -> impl Strategy<Value = Lag> {
     prop_oneof![2 => Just([0; 5]), 1 => [one(), one(), one(), one(), one()]]
 }
 
-fn asks() -> impl Strategy<Value = Ask> {
-    (0..2_usize, 0..3_usize, lags(), prop::bool::weighted(0.1), prop::bool::weighted(0.3))
-        .prop_map(|(replica, pod, lag, dry_run, refused_later)| Ask { replica, pod, lag, dry_run, refused_later })
+fn asks() -> impl Strategy<Value = EvictionAttempt> {
+    (0..2_usize, 0..3_usize, lags(), prop::bool::weighted(0.1), prop::bool::weighted(0.3)).prop_map(
+        |(replica, pod, lag, dry_run, refused_later)| EvictionAttempt { replica, pod, lag, dry_run, refused_later },
+    )
 }
 
 fn faults() -> impl Strategy<Value = Option<Fault>> {
@@ -156,22 +169,22 @@ fn startups() -> impl Strategy<Value = Option<u8>> {
     prop_oneof![1 => Just(None), 3 => (0..15_u8).prop_map(Some)]
 }
 
-fn deeds() -> impl Strategy<Value = Deed> {
+fn user_actions() -> impl Strategy<Value = UserAction> {
     prop_oneof![
-        2 => any::<bool>().prop_map(|strips| Deed::Release { strips }),
-        2 => Just(Deed::Undo),
-        2 => Just(Deed::StripSlot),
-        1 => Just(Deed::StripRecord),
-        2 => Just(Deed::StripBoth),
-        1 => any::<bool>().prop_map(Deed::Pause),
-        1 => (0..3_i32).prop_map(Deed::Scale),
-        1 => Just(Deed::Scale(1)),
-        1 => Just(Deed::Pause(false)),
-        1 => (0..2_usize).prop_map(Deed::DeleteHold),
-        4 => (0..NODES.len()).prop_map(Deed::Cordon),
-        2 => (0..NODES.len()).prop_map(Deed::Uncordon),
-        1 => (0..3_usize).prop_map(Deed::DeletePod),
-        1 => startups().prop_map(Deed::Startup),
+        2 => any::<bool>().prop_map(|strips| UserAction::Deploy { strips }),
+        2 => Just(UserAction::Undo),
+        2 => Just(UserAction::StripSlot),
+        1 => Just(UserAction::StripRecord),
+        2 => Just(UserAction::StripBoth),
+        1 => any::<bool>().prop_map(UserAction::Pause),
+        1 => (0..3_i32).prop_map(UserAction::Scale),
+        1 => Just(UserAction::Scale(1)),
+        1 => Just(UserAction::Pause(false)),
+        1 => (0..2_usize).prop_map(UserAction::DeleteHold),
+        4 => (0..NODES.len()).prop_map(UserAction::Cordon),
+        2 => (0..NODES.len()).prop_map(UserAction::Uncordon),
+        1 => (0..3_usize).prop_map(UserAction::DeletePod),
+        1 => startups().prop_map(UserAction::Startup),
     ]
 }
 
@@ -183,14 +196,14 @@ fn steps() -> impl Strategy<Value = Step> {
         2 => Just(Step::Replicate),
         2 => Just(Step::RunPods),
         2 => (1..30_u8).prop_map(Step::Advance),
-        1 => Just(Step::Night),
+        1 => Just(Step::ExpireHistory),
         3 => Just(Step::Begin),
-        9 => asks().prop_map(Step::Ask),
+        9 => asks().prop_map(Step::Evict),
         3 => (0..2_usize, prop::bool::weighted(0.2)).prop_map(|(replica, lost)| Step::Flush { replica, lost }),
         1 => (0..2_usize).prop_map(Step::Restart),
         1 => (0..4_usize, -3600..=3600_i16).prop_map(|(whose, ahead)| Step::Clock { whose, ahead }),
-        9 => (0..2_usize, lags(), faults()).prop_map(|(who, lag, fault)| Step::Lead { who, lag, fault }),
-        4 => deeds().prop_map(Step::Person),
+        9 => (0..2_usize, lags(), faults()).prop_map(|(who, lag, fault)| Step::Reconcile { who, lag, fault }),
+        4 => user_actions().prop_map(Step::User),
     ]
 }
 
@@ -226,9 +239,9 @@ proptest! {
             world.step(step);
         }
         world.drain_to_the_end(led);
-        world.come_to_rest();
+        world.settle();
         for who in 0..2 {
-            prop_assert_eq!(world.lead(who, [0; 5], None), 0, "a settled cluster needs no writes");
+            prop_assert_eq!(world.run_controller(who, [0; 5], None), 0, "a settled cluster needs no writes");
         }
         for hold in &world.api.holds {
             prop_assert!(world.api.pod(&hold.spec.victim_uid).is_some(), "hold was never deleted: {hold:?}");
@@ -239,7 +252,7 @@ proptest! {
 
 /// An invariant is only tested if the random histories reach the states that it applies to.
 #[test]
-fn histories_get_to_every_outcome_and_every_answer() {
+fn histories_reach_every_outcome_and_response() {
     let mut runner = proptest::test_runner::TestRunner::deterministic();
     let strategy = (configs(), startups(), vec(steps(), 60..150));
     let (mut outcomes, mut answers, mut restarts) = (BTreeSet::new(), BTreeSet::new(), 0);
@@ -250,8 +263,8 @@ fn histories_get_to_every_outcome_and_every_answer() {
             world.step(step);
             outcomes.extend(world.api.holds.iter().filter_map(|hold| hold.status.outcome).map(Outcome::as_str));
         }
-        answers.extend(world.laws.answers.iter().copied());
-        restarts += world.laws.restarts.values().sum::<u32>();
+        answers.extend(world.invariants.answers.iter().copied());
+        restarts += world.invariants.restarts.values().sum::<u32>();
     }
     let missing = |words: &[&'static str], reached: &BTreeSet<&'static str>| {
         let missing: Vec<_> = words.iter().copied().filter(|word| !reached.contains(word)).collect();

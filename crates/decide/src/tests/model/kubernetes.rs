@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 
 use super::World;
-use super::cluster::{Api, NODES, Pod, Set};
-use crate::steer::{self, Replacing};
+use super::cluster::{Api, NODES, Pod, ReplicaSet};
+use crate::node_affinity::{self, HandoverState};
 use crate::testing::after;
 use crate::view::{PodPhase, PodView, ReplicaSetView, ScaleDownMark, Strategy};
 
@@ -19,11 +19,11 @@ impl World {
     /// Runs one sync of the Deployment controller.
     pub(super) fn roll_out(&mut self) {
         let before = self.api.deployment.clone();
-        pass(&mut self.api);
+        sync_deployment(&mut self.api);
         if self.api.deployment != before {
             self.api.deployment_written();
         }
-        self.see();
+        self.record_state();
     }
 
     /// Runs one sync of the ReplicaSet controller for every ReplicaSet.
@@ -54,15 +54,15 @@ impl World {
                 self.terminate(pod);
             }
         }
-        self.see();
+        self.record_state();
     }
 
-    fn create_pod(&mut self, set: &Set) {
+    fn create_pod(&mut self, set: &ReplicaSet) {
         let number = self.api.next();
         let hash = set.view.template_hash.as_deref().unwrap_or_default();
         let holds: Vec<_> = self.api.holds.iter().collect();
-        let workload = Replacing { holds: &holds, going: &self.api.cordoned };
-        let avoid = steer::avoid(&workload).into_iter().collect();
+        let workload = HandoverState { holds: &holds, leaving_nodes: &self.api.cordoned };
+        let avoid = node_affinity::nodes_to_avoid(&workload).into_iter().collect();
         let view = PodView {
             has_busy_hints: false,
             scale_down_mark: ScaleDownMark::Free,
@@ -112,7 +112,7 @@ impl World {
                 }
             }
         }
-        self.see();
+        self.record_state();
     }
 
     /// Returns the emptiest node that is not cordoned. Nodes that the pod prefers to avoid come last.
@@ -120,16 +120,16 @@ impl World {
         NODES
             .into_iter()
             .filter(|node| !self.api.cordoned.contains(node))
-            .min_by_key(|node| (pod.avoid.contains(*node), self.on(node).count()))
+            .min_by_key(|node| (pod.avoid.contains(*node), self.pods_on(node).count()))
     }
 
-    fn on<'a>(&'a self, node: &'a str) -> impl Iterator<Item = &'a Pod> {
+    fn pods_on<'a>(&'a self, node: &'a str) -> impl Iterator<Item = &'a Pod> {
         self.api.pods.iter().filter(move |pod| pod.view.node.as_deref() == Some(node))
     }
 }
 
 /// `syncDeployment`.
-fn pass(api: &mut Api) {
+fn sync_deployment(api: &mut Api) {
     let (newest, written) = adopt(api);
     if api.deployment.paused {
         scale(api, newest);
@@ -139,7 +139,7 @@ fn pass(api: &mut Api) {
         return;
     }
     let replicas = api.deployment.replicas;
-    if api.sets.iter().any(|set| set.desired > 0 && set.asked != replicas) {
+    if api.sets.iter().any(|set| set.desired > 0 && set.desired_replicas_annotation != replicas) {
         scale(api, newest);
         return status(api, newest);
     }
@@ -201,7 +201,7 @@ fn create_set(api: &mut Api) {
     let slot = api.deployment.slot.clone();
     let hash = format!("r{}{}", api.release, slot.as_deref().unwrap_or("0"));
     let number = api.next();
-    api.sets.push(Set {
+    api.sets.push(ReplicaSet {
         view: ReplicaSetView {
             namespace: "shop".into(),
             name: format!("web-{hash}").into(),
@@ -212,12 +212,12 @@ fn create_set(api: &mut Api) {
             slot: slot.map(Into::into),
             resource_version: "".into(),
             replicas: desired,
-            release: api.release.into(),
+            template_fingerprint: api.release.into(),
             failure: None,
         },
         release: api.release,
         desired,
-        asked: replicas,
+        desired_replicas_annotation: replicas,
         records: api.deployment.records.clone(),
         pods: 0,
         available: 0,
@@ -229,7 +229,8 @@ fn create_set(api: &mut Api) {
 fn scale(api: &mut Api, newest: Option<usize>) {
     let replicas = api.deployment.replicas;
     let active: Vec<usize> = (0..api.sets.len()).filter(|index| api.sets[*index].desired > 0).collect();
-    let resize = |set: &mut Set, desired: i32| (set.desired, set.asked) = (desired, replicas);
+    let resize =
+        |set: &mut ReplicaSet, desired: i32| (set.desired, set.desired_replicas_annotation) = (desired, replicas);
     if let [only] = active[..] {
         return resize(&mut api.sets[only], replicas);
     }
@@ -241,7 +242,7 @@ fn scale(api: &mut Api, newest: Option<usize>) {
     }
     let saturated = newest.is_some_and(|newest| {
         let set = &api.sets[newest];
-        set.desired == replicas && set.asked == replicas && set.available == replicas
+        set.desired == replicas && set.desired_replicas_annotation == replicas && set.available == replicas
     });
     if saturated {
         for index in active.into_iter().filter(|index| Some(*index) != newest) {
@@ -285,7 +286,7 @@ fn scale_up(api: &mut Api, newest: usize) -> bool {
     };
     let scaled = desired != set.desired;
     if scaled {
-        (set.desired, set.asked) = (desired, replicas);
+        (set.desired, set.desired_replicas_annotation) = (desired, replicas);
     }
     scaled
 }
@@ -311,7 +312,7 @@ fn scale_down(api: &mut Api, newest: usize) {
         beyond -= less;
         set.desired -= less;
         if cleaned + less > 0 {
-            set.asked = replicas;
+            set.desired_replicas_annotation = replicas;
         }
     }
 }
@@ -328,7 +329,7 @@ fn recreate(api: &mut Api, newest: Option<usize>) -> Result<Option<usize>, Creat
         let set = &mut api.sets[*index];
         scaled |= set.desired > 0;
         if set.desired > 0 {
-            (set.desired, set.asked) = (0, replicas);
+            (set.desired, set.desired_replicas_annotation) = (0, replicas);
         }
     }
     let uids: BTreeSet<_> = old.iter().map(|index| api.sets[*index].view.uid.clone()).collect();
@@ -343,7 +344,7 @@ fn recreate(api: &mut Api, newest: Option<usize>) -> Result<Option<usize>, Creat
     };
     let set = &mut api.sets[newest];
     if set.desired != replicas {
-        (set.desired, set.asked) = (replicas, replicas);
+        (set.desired, set.desired_replicas_annotation) = (replicas, replicas);
     }
     Ok(Some(newest))
 }

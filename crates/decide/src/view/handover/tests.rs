@@ -27,7 +27,7 @@ fn slots_alternate_between_two_values() {
 }
 
 #[test]
-fn records_survive_the_annotation_and_a_damaged_one_reads_as_empty() {
+fn records_round_trip_and_invalid_json_is_empty() {
     let records = vec![record("one"), HandoverRecord { rolled_back: true, from: Some("b".into()), ..record("two") }];
     assert_eq!(parse(Some(&render(&records))), records);
     assert_eq!(parse(Some("{not json")), []);
@@ -35,11 +35,11 @@ fn records_survive_the_annotation_and_a_damaged_one_reads_as_empty() {
 }
 
 #[test]
-fn a_victim_has_one_record_and_only_the_newest_are_kept() {
+fn records_are_unique_per_pod_and_limited_to_the_newest() {
     let mut records = Vec::new();
     for number in 0..25 {
-        records = with(&records, record(&format!("victim-{number}")));
-        records = with(&records, record(&format!("victim-{number}")));
+        records = with_record(&records, record(&format!("victim-{number}")));
+        records = with_record(&records, record(&format!("victim-{number}")));
     }
     assert_eq!(records.len(), MAX_RECORDS);
     assert_eq!(records.first().map(|record| record.victim.as_str()), Some("victim-15"));

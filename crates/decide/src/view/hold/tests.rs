@@ -2,7 +2,7 @@ use super::HoldReason::{Busy, Handover, Retire};
 use super::*;
 
 #[test]
-fn a_holds_name_is_valid_and_differs_by_uid() {
+fn hold_name_is_valid_and_differs_by_uid() {
     let one = hold_name(Handover, "web-7d9f", "371e4411-cf51-4018-ae12-4ddcc4b2a6c5");
     assert_eq!(one, "web-7d9f-371e4411");
     assert_eq!(hold_name(Busy, "web-7d9f", "371e4411-cf51"), "web-7d9f-371e4411-busy");

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn a_record_survives_the_annotation_and_a_damaged_one_reads_as_none() {
+fn record_round_trips_and_invalid_record_is_none() {
     let record = SurgeRecord {
         workload: "uid".into(),
         original: None,
@@ -15,8 +15,8 @@ fn a_record_survives_the_annotation_and_a_damaged_one_reads_as_none() {
         renewed: true,
     };
     assert_eq!(parse(Some(&render(&record))), Some(record.clone()));
-    assert_eq!((record.raised(), record.number()), (4, Some(4)));
-    assert_eq!(SurgeRecord { surge: 0, ..record.clone() }.number(), None);
+    assert_eq!((record.raised(), record.field_value()), (4, Some(4)));
+    assert_eq!(SurgeRecord { surge: 0, ..record.clone() }.field_value(), None);
     assert_eq!(parse(Some("{not json")), None);
     assert_eq!(parse(None), None);
     let wrong: [fn(&mut SurgeRecord); 6] = [
@@ -35,18 +35,18 @@ fn a_record_survives_the_annotation_and_a_damaged_one_reads_as_none() {
 }
 
 #[test]
-fn a_surge_is_raised_renewed_once_and_put_back_with_its_last_replica() {
-    let raised = RaisedField::Replicas.read(Some("replicas.3.3.1.0"), "uid", None).unwrap().grown(2, Vec::new());
+fn surge_is_raised_renewed_and_restored() {
+    let raised = RaisedField::Replicas.parse_label(Some("replicas.3.3.1.0"), "uid", None).unwrap().grown(2, Vec::new());
     let renewed = raised.renewed(Some(5), 5, 4);
     let less = |record: &SurgeRecord, less| record.lowered(less, Vec::new(), Vec::new());
     let table = [
-        (&raised, Stage::RaisedField, Some(5)),
-        (&less(&raised, 1), Stage::RaisedField, Some(4)),
-        (&less(&raised, 2), Stage::PutBack, Some(3)),
+        (&raised, Stage::Raised, Some(5)),
+        (&less(&raised, 1), Stage::Raised, Some(4)),
+        (&less(&raised, 2), Stage::Restored, Some(3)),
         (&renewed, Stage::Renewed, Some(7)),
-        (&renewed.void(), Stage::PutBack, Some(5)),
+        (&renewed.cleared(), Stage::Restored, Some(5)),
     ];
     for (record, stage, number) in table {
-        assert_eq!((record.stage(), record.number()), (stage, number));
+        assert_eq!((record.stage(), record.field_value()), (stage, number));
     }
 }

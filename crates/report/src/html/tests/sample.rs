@@ -6,14 +6,14 @@ use belay_simulate::plan::{
 use belay_simulate::{Amounts, NodePicture, PodPicture, Quantity, Reason};
 
 /// A pod's name, its millicores and its MiB.
-type Takes = (&'static str, i64, i64);
+type PodRequests = (&'static str, i64, i64);
 
 /// The sample. The string is prepended to every untrusted text.
 pub(super) struct Sample(pub(super) &'static str);
 
 impl Sample {
     pub(super) fn nodes(&self) -> Vec<NodePicture> {
-        let nodes: [(&str, &str, &[Takes]); 9] = [
+        let nodes: [(&str, &str, &[PodRequests]); 9] = [
             ("node-a", "general", &[("shop/web-1", 500, 1024), ("shop/web-2", 500, 1024), ("shop/mailer-1", 0, 64)]),
             ("node-b", "general", &[("shop/search-0", 1000, 2048)]),
             ("node-c", "general", &[("shop/payments-1", 1500, 3072), ("shop/cart-1", 20, 64), ("shop/cart-2", 20, 64)]),
@@ -30,8 +30,8 @@ impl Sample {
     fn node(&self, name: &str, pool: &str, pods: &[(&str, i64, i64)]) -> NodePicture {
         let pod = |name: &str, cpu, memory, stays| PodPicture {
             name: self.text(name),
-            takes: Amounts { cpu: Quantity::from_milli(cpu), memory: Quantity::from_units(memory << 20) },
-            stays,
+            requests: Amounts { cpu: Quantity::from_milli(cpu), memory: Quantity::from_units(memory << 20) },
+            is_node_bound: stays,
         };
         let agent = pod(&format!("kube-system/agent-{name}"), 100, 128, true);
         NodePicture {
@@ -39,7 +39,7 @@ impl Sample {
             pool: Some(self.text(pool)),
             zone: Some(self.text("eu-west-1a")),
             instance_type: Some(self.text("m5.xlarge")),
-            has: Amounts { cpu: Quantity::from_milli(3920), memory: Quantity::from_units(14 << 30) },
+            allocatable: Amounts { cpu: Quantity::from_milli(3920), memory: Quantity::from_units(14 << 30) },
             pods: pods.iter().map(|(name, cpu, memory)| pod(name, *cpu, *memory, false)).chain([agent]).collect(),
         }
     }

@@ -2,9 +2,9 @@ use serde_json::{Value, json};
 
 use super::*;
 
-fn taken(spec: &Value, status: &Value) -> String {
+fn effective_requests(spec: &Value, status: &Value) -> String {
     let pod: Pod = serde_json::from_value(json!({"metadata": {"name": "a"}, "spec": spec, "status": status})).unwrap();
-    let taken = of_pod(&pod);
+    let taken = for_pod(&pod);
     taken.iter().map(|(name, amount)| format!("{name}={amount}")).collect::<Vec<_>>().join(" ")
 }
 
@@ -17,7 +17,7 @@ fn sidecar(name: &str, cpu: &str) -> Value {
 }
 
 #[test]
-fn a_pod_takes_the_most_that_it_ever_needs_at_once() {
+fn requests_are_the_peak_of_concurrent_containers() {
     let two = json!([container("a", "1"), container("b", "500m")]);
     let table = [
         (json!({"containers": two}), "cpu=1500m"),
@@ -29,12 +29,12 @@ fn a_pod_takes_the_most_that_it_ever_needs_at_once() {
         (json!({"containers": two, "resources": {"requests": {"cpu": "1", "x/y": 1}}}), "cpu=1"),
     ];
     for (spec, expected) in table {
-        assert_eq!(taken(&spec, &json!({})), expected, "{spec}");
+        assert_eq!(effective_requests(&spec, &json!({})), expected, "{spec}");
     }
 }
 
 #[test]
-fn while_it_is_resized_a_pod_takes_what_it_has_and_what_it_asks_for() {
+fn resizing_pod_uses_max_of_actual_and_desired() {
     let spec = json!({"containers": [container("a", "1")]});
     let status = |allocated: &str, has: &str, reason: &str| {
         json!({
@@ -48,6 +48,6 @@ fn while_it_is_resized_a_pod_takes_what_it_has_and_what_it_asks_for() {
         (status("500m", "500m", "Deferred"), "cpu=1"),
         (status("500m", "500m", "Infeasible"), "cpu=500m"),
     ] {
-        assert_eq!(taken(&spec, &status), expected, "{status}");
+        assert_eq!(effective_requests(&spec, &status), expected, "{status}");
     }
 }

@@ -7,7 +7,7 @@ fn expression(names: &mut Names, text: &str) -> Expression {
 }
 
 #[test]
-fn two_requirements_meet_where_a_value_fulfils_both() {
+fn requirements_intersect_if_a_value_satisfies_both() {
     let table = [
         ("a In x y", "a In y z", true, "a In y"),
         ("a In x", "a In z", false, "a DoesNotExist"),
@@ -22,19 +22,19 @@ fn two_requirements_meet_where_a_value_fulfils_both() {
     ];
     for (one, other, meets, both) in table {
         let mut names = Names::default();
-        let [first, second] = [one, other].map(|text| Requirement::of(&expression(&mut names, text)));
-        assert_eq!(first.meets(&names, &second), meets, "{one} and {other}");
-        assert_eq!(second.meets(&names, &first), meets, "{other} and {one}");
+        let [first, second] = [one, other].map(|text| Requirement::from_expression(&expression(&mut names, text)));
+        assert_eq!(first.intersects(&names, &second), meets, "{one} and {other}");
+        assert_eq!(second.intersects(&names, &first), meets, "{other} and {one}");
         if !both.is_empty() {
-            let both = Requirement::of(&expression(&mut names, both));
-            assert_eq!(first.and(&names, &second), both, "{one} and {other}");
-            assert_eq!(second.and(&names, &first), both, "{other} and {one}");
+            let both = Requirement::from_expression(&expression(&mut names, both));
+            assert_eq!(first.intersection(&names, &second), both, "{one} and {other}");
+            assert_eq!(second.intersection(&names, &first), both, "{other} and {one}");
         }
     }
 }
 
 #[test]
-fn a_label_that_nobody_puts_on_a_node_is_not_there() {
+fn undefined_custom_label_is_treated_as_absent() {
     let table = [
         (&["zone In a b"][..], &["zone In b"][..], true),
         (&[], &["zone In b"], true),
@@ -51,11 +51,11 @@ fn a_label_that_nobody_puts_on_a_node_is_not_there() {
             let expressions: Vec<_> = texts.iter().map(|text| expression(&mut names, text)).collect();
             let mut all = Requirements::default();
             for one in &expressions {
-                all.add(&names, one.key, &Requirement::of(one));
+                all.add(&names, one.key, &Requirement::from_expression(one));
             }
             all
         });
         let zone = names.intern("zone");
-        assert_eq!(node_has.allow(&names, &pod_asks, |key| key == zone), allowed, "{node:?} for {pod:?}");
+        assert_eq!(node_has.is_compatible(&names, &pod_asks, |key| key == zone), allowed, "{node:?} for {pod:?}");
     }
 }

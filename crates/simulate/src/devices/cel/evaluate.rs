@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::functions::Function;
 use super::tree::{Access, Node, Pairs};
 use super::value::Outcome;
-use super::{Failure, Read, Reads, Value};
+use super::{Failure, FieldRead, Reads, Value};
 use crate::devices::kinds::{Kind, Table};
 
 /// The maximum number of steps per evaluation, which also bounds memory. A typical selector takes a few dozen steps. A
@@ -20,7 +20,7 @@ pub(super) struct Budget(usize);
 
 impl Budget {
     /// Returns the cost of a string of this length. Copying 16 bytes takes less time and memory than one step.
-    pub(super) fn of_text(bytes: usize) -> usize {
+    pub(super) fn string_cost(bytes: usize) -> usize {
         bytes / 16
     }
 
@@ -48,49 +48,49 @@ impl<'a> Evaluation<'a> {
         Self { device, variables: Vec::new(), budget: Budget::default(), reads: Reads::default() }
     }
 
-    pub(super) fn of(&mut self, node: &Node) -> Outcome {
+    pub(super) fn eval(&mut self, node: &Node) -> Outcome {
         self.budget.spend(1)?;
         match node {
             Node::Constant(value) => Ok(value.clone()),
             Node::Variable(place) => self.variables[*place].clone(),
             Node::Index(access, parts) => {
-                let (of, key) = (self.of(&parts[0])?, self.of(&parts[1])?);
+                let (of, key) = (self.eval(&parts[0])?, self.eval(&parts[1])?);
                 self.index(*access, &of, key)
             }
-            Node::Either(decisive, parts) => match self.of(&parts[0]) {
+            Node::Logical(decisive, parts) => match self.eval(&parts[0]) {
                 Ok(Value::Bool(one)) if one == *decisive => Ok(Value::Bool(one)),
-                one => either(*decisive, one, self.of(&parts[1])),
+                one => logical_op(*decisive, one, self.eval(&parts[1])),
             },
-            Node::Conditional(parts) => match self.of(&parts[0])? {
-                Value::Bool(holds) => self.of(&parts[if holds { 1 } else { 2 }]),
-                _ => Err(Failure::Types("?:")),
+            Node::Conditional(parts) => match self.eval(&parts[0])? {
+                Value::Bool(holds) => self.eval(&parts[if holds { 1 } else { 2 }]),
+                _ => Err(Failure::TypeMismatch("?:")),
             },
-            Node::NotFalse(condition) => Ok(Value::Bool(!matches!(self.of(condition), Ok(Value::Bool(false))))),
+            Node::NotFalse(condition) => Ok(Value::Bool(!matches!(self.eval(condition), Ok(Value::Bool(false))))),
             Node::Call(function, arguments) => self.call(*function, arguments),
             Node::List(items) => self.list(items),
             Node::Map(entries) => self.map(entries),
             Node::Bind(parts) => {
-                let value = self.of(&parts[0]);
-                self.with([value], &parts[1])
+                let value = self.eval(&parts[0]);
+                self.eval_with([value], &parts[1])
             }
-            Node::MapOptional(is_flat, parts) => match optional(self.of(&parts[0])?)? {
-                Some(value) if *is_flat => self.with([Ok(value)], &parts[1]),
-                Some(value) => Ok(Value::optional(Some(self.with([Ok(value)], &parts[1])?))),
+            Node::MapOptional(is_flat, parts) => match optional(self.eval(&parts[0])?)? {
+                Some(value) if *is_flat => self.eval_with([Ok(value)], &parts[1]),
+                Some(value) => Ok(Value::optional(Some(self.eval_with([Ok(value)], &parts[1])?))),
                 None => Ok(Value::Optional(None)),
             },
-            Node::Otherwise(unwraps, parts) => match optional(self.of(&parts[0])?)? {
+            Node::Otherwise(unwraps, parts) => match optional(self.eval(&parts[0])?)? {
                 Some(value) if *unwraps => Ok(value),
                 Some(value) => Ok(Value::optional(Some(value))),
-                None => self.of(&parts[1]),
+                None => self.eval(&parts[1]),
             },
             Node::Fold(parts) => self.fold(parts),
             Node::Pairs(pairs, parts) => self.pairs(*pairs, parts),
         }
     }
 
-    fn with<const N: usize>(&mut self, variables: [Outcome; N], body: &Node) -> Outcome {
+    fn eval_with<const N: usize>(&mut self, variables: [Outcome; N], body: &Node) -> Outcome {
         self.variables.extend(variables);
-        let outcome = self.of(body);
+        let outcome = self.eval(body);
         self.variables.truncate(self.variables.len() - N);
         outcome
     }
@@ -98,16 +98,16 @@ impl<'a> Evaluation<'a> {
     fn call(&mut self, function: Function, arguments: &[Node]) -> Outcome {
         match arguments {
             [one] => {
-                let one = self.of(one)?;
+                let one = self.eval(one)?;
                 self.apply(function, &mut [one])
             }
-            [one, other] => match (self.of(one)?, self.of(other)?) {
+            [one, other] => match (self.eval(one)?, self.eval(other)?) {
                 // Look up only this key, so that the result does not depend on the other fields.
                 (key, of @ Value::Domain(..)) if function.name == "in" => self.index(Access::Test, &of, key),
                 (one, other) => self.apply(function, &mut [one, other]),
             },
             _ => {
-                let mut values = arguments.iter().map(|argument| self.of(argument)).collect::<Result<Vec<_>, _>>()?;
+                let mut values = arguments.iter().map(|argument| self.eval(argument)).collect::<Result<Vec<_>, _>>()?;
                 self.apply(function, &mut values)
             }
         }
@@ -115,14 +115,14 @@ impl<'a> Evaluation<'a> {
 
     fn apply(&mut self, function: Function, values: &mut [Value]) -> Outcome {
         for value in &mut *values {
-            self.unfold(value)?;
+            self.materialize(value)?;
             self.budget.spend(value.weight())?;
         }
         (function.apply)(function.name, values, &mut self.budget)
     }
 
     /// Converts a lazy reference to device fields into a regular map.
-    fn unfold(&mut self, value: &mut Value) -> Result<(), Failure> {
+    fn materialize(&mut self, value: &mut Value) -> Result<(), Failure> {
         let device = self.device;
         let keys: BTreeSet<_> = match &*value {
             Value::Domains(table) => device.fields(*table).map(|(domain, _)| domain).collect(),
@@ -131,12 +131,12 @@ impl<'a> Evaluation<'a> {
             }
             _ => return Ok(()),
         };
-        self.reads.is_everything = true;
+        self.reads.depends_on_all = true;
         self.budget.spend(keys.len())?;
         let entries = keys.into_iter().map(|key| {
             let key = Value::Text(Arc::clone(key));
             let mut entry = self.index(Access::Required, value, key.clone())?;
-            self.unfold(&mut entry)?;
+            self.materialize(&mut entry)?;
             Ok((key, entry))
         });
         *value = Value::Map(entries.collect::<Result<_, _>>()?);
@@ -153,13 +153,11 @@ impl<'a> Evaluation<'a> {
             Value::Device | Value::Domains(_) | Value::Domain(..) | Value::Map(_) | Value::List(_) => {
                 (access, self.find(of, &key)?)
             }
-            _ if access == Access::Required => return Err(Failure::Types("field or index access")),
+            _ if access == Access::Required => return Err(Failure::TypeMismatch("field or index access")),
             _ => (access, None),
         };
         match access {
-            Access::Required if matches!(of, Value::List(_)) => {
-                found.ok_or(Failure::Other("list index out of range"))
-            }
+            Access::Required if matches!(of, Value::List(_)) => found.ok_or(Failure::Other("list index out of range")),
             Access::Required => found.ok_or(Failure::NoSuchKey(key)),
             Access::Optional => Ok(Value::optional(found)),
             Access::Test => Ok(Value::Bool(found.is_some())),
@@ -178,8 +176,8 @@ impl<'a> Evaluation<'a> {
             // Every domain exists. It is empty if the device has no fields in it.
             (Value::Domains(table), Value::Text(domain)) => Some(Value::Domain(*table, Arc::clone(domain))),
             (Value::Domain(table, domain), Value::Text(id)) => {
-                if !self.reads.is_everything {
-                    let read = Read { table: *table, domain: Arc::clone(domain), id: Arc::clone(id) };
+                if !self.reads.depends_on_all {
+                    let read = FieldRead { table: *table, domain: Arc::clone(domain), id: Arc::clone(id) };
                     self.budget.spend(self.reads.fields.len())?;
                     if !self.reads.fields.contains(&read) {
                         self.reads.fields.push(read);
@@ -195,13 +193,13 @@ impl<'a> Evaluation<'a> {
                 usize::try_from(*place).ok().and_then(|place| items.get(place)).cloned()
             }
             (Value::List(items), Value::Uint(place)) => items.get(*place as usize).cloned(),
-            _ => return Err(Failure::Types("field or index access")),
+            _ => return Err(Failure::TypeMismatch("field or index access")),
         })
     }
 
     /// Evaluates an entry of a list or map literal. Returns `None` for an optional entry without a value.
     fn entry(&mut self, node: &Node, is_optional: bool) -> Result<Option<Value>, Failure> {
-        let value = self.of(node)?;
+        let value = self.eval(node)?;
         if is_optional { optional(value) } else { Ok(Some(value)) }
     }
 
@@ -213,7 +211,7 @@ impl<'a> Evaluation<'a> {
     fn map(&mut self, entries: &[(Node, Node, bool)]) -> Outcome {
         let mut map = Vec::new();
         for (key, value, is_optional) in entries {
-            let key = self.of(key)?;
+            let key = self.eval(key)?;
             map.extend(self.entry(value, *is_optional)?.map(|value| (key, value)));
         }
         Ok(Value::Map(map.into()))
@@ -221,38 +219,38 @@ impl<'a> Evaluation<'a> {
 
     /// Returns the index-item pairs of a list or the entries of a map, and whether the value is a list.
     fn range(&mut self, node: &Node) -> Result<(Vec<(Value, Value)>, bool), Failure> {
-        let mut range = self.of(node)?;
-        self.unfold(&mut range)?;
+        let mut range = self.eval(node)?;
+        self.materialize(&mut range)?;
         self.budget.spend(range.weight())?;
         match range {
             Value::List(items) => Ok(((0..).map(Value::Int).zip(items.iter().cloned()).collect(), true)),
             Value::Map(entries) => Ok((entries.to_vec(), false)),
-            _ => Err(Failure::Types("iteration")),
+            _ => Err(Failure::TypeMismatch("iteration")),
         }
     }
 
     fn fold(&mut self, [range, first, condition, step, end]: &[Node; 5]) -> Outcome {
         let (entries, is_list) = self.range(range)?;
-        let mut result = self.of(first);
+        let mut result = self.eval(first);
         for (key, value) in entries {
             let variables = [result.clone(), Ok(if is_list { value } else { key })];
-            if matches!(self.with(variables.clone(), condition)?, Value::Bool(false)) {
+            if matches!(self.eval_with(variables.clone(), condition)?, Value::Bool(false)) {
                 break;
             }
-            result = self.with(variables, step);
+            result = self.eval_with(variables, step);
         }
-        self.with([result], end)
+        self.eval_with([result], end)
     }
 
     fn pairs(&mut self, pairs: Pairs, [range, body]: &[Node; 2]) -> Outcome {
         let (entries, _) = self.range(range)?;
-        let mut each = entries.into_iter().map(|(key, value)| self.with([Ok(key), Ok(value)], body));
+        let mut each = entries.into_iter().map(|(key, value)| self.eval_with([Ok(key), Ok(value)], body));
         match pairs {
             Pairs::TransformList => Ok(Value::List(each.collect::<Result<_, _>>()?)),
             Pairs::ExistsOne => {
                 let holding = each.try_fold(0, |holding, outcome| match outcome? {
                     Value::Bool(holds) => Ok(holding + usize::from(holds)),
-                    _ => Err(Failure::Types("existsOne")),
+                    _ => Err(Failure::TypeMismatch("existsOne")),
                 });
                 Ok(Value::Bool(holding? == 1))
             }
@@ -260,7 +258,7 @@ impl<'a> Evaluation<'a> {
                 let decisive = pairs == Pairs::Exists;
                 let mut result = Ok(Value::Bool(!decisive));
                 for outcome in each {
-                    result = either(decisive, result, outcome);
+                    result = logical_op(decisive, result, outcome);
                     if matches!(result, Ok(Value::Bool(holds)) if holds == decisive) {
                         break;
                     }
@@ -272,12 +270,12 @@ impl<'a> Evaluation<'a> {
 }
 
 /// Completes a `&&` or `||` that did not short-circuit. If the right side decides it, an error on the left is ignored.
-fn either(decisive: bool, one: Outcome, other: Outcome) -> Outcome {
+fn logical_op(decisive: bool, one: Outcome, other: Outcome) -> Outcome {
     match (one, other) {
         (_, Ok(Value::Bool(other))) if other == decisive => Ok(Value::Bool(other)),
         (Ok(Value::Bool(_)), Ok(Value::Bool(other))) => Ok(Value::Bool(other)),
         (Err(failure), _) | (_, Err(failure)) => Err(failure),
-        _ => Err(Failure::Types(if decisive { "||" } else { "&&" })),
+        _ => Err(Failure::TypeMismatch(if decisive { "||" } else { "&&" })),
     }
 }
 

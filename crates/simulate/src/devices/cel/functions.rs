@@ -40,7 +40,7 @@ pub(super) fn find(name: &str) -> Option<Function> {
 }
 
 fn conversion(name: &'static str, values: &[Value], _: &mut Budget) -> Outcome {
-    let [value] = values else { return Err(Failure::Types(name)) };
+    let [value] = values else { return Err(Failure::TypeMismatch(name)) };
     let converted = match (name, value) {
         ("type", _) => Some(Value::Type(value.type_name())),
         _ if name == "dyn" || name == value.type_name() => Some(value.clone()),
@@ -64,7 +64,7 @@ fn conversion(name: &'static str, values: &[Value], _: &mut Budget) -> Outcome {
         ("string", Value::Int(number)) => Some(Value::text(&number.to_string())),
         ("string", Value::Uint(number)) => Some(Value::text(&number.to_string())),
         ("string", Value::Double(number)) => Some(Value::text(&number.to_string())),
-        _ => return Err(Failure::Types(name)),
+        _ => return Err(Failure::TypeMismatch(name)),
     };
     converted.ok_or(Failure::Other("type conversion failed"))
 }
@@ -78,7 +78,7 @@ fn optional(name: &'static str, values: &[Value], _: &mut Budget) -> Outcome {
         ("value", [Value::Optional(inner)]) => {
             inner.as_deref().cloned().ok_or(Failure::Other("value() called on an empty optional"))
         }
-        _ => Err(Failure::Types(name)),
+        _ => Err(Failure::TypeMismatch(name)),
     }
 }
 
@@ -96,7 +96,7 @@ fn comparison(name: &'static str, values: &[Value], _: &mut Budget) -> Outcome {
     let order = match values {
         [Value::Quantity(one), Value::Quantity(other)] => one.cmp(other),
         [Value::Version(one), Value::Version(other)] => one.cmp_precedence(other),
-        _ => return Err(Failure::Types(name)),
+        _ => return Err(Failure::TypeMismatch(name)),
     };
     Ok(match name {
         "isGreaterThan" => Value::Bool(order.is_gt()),
@@ -121,7 +121,7 @@ fn quantity(name: &'static str, values: &[Value], _: &mut Budget) -> Outcome {
         ("sub", [Value::Quantity(one), Value::Quantity(other)]) => Value::Quantity(*one - *other),
         ("add", [Value::Quantity(one), Value::Int(other)]) => Value::Quantity(*one + Quantity::from_units(*other)),
         ("sub", [Value::Quantity(one), Value::Int(other)]) => Value::Quantity(*one - Quantity::from_units(*other)),
-        _ => return Err(Failure::Types(name)),
+        _ => return Err(Failure::TypeMismatch(name)),
     })
 }
 
@@ -132,7 +132,7 @@ fn version(name: &'static str, values: &[Value], _: &mut Budget) -> Outcome {
         ("patch", [Value::Version(version)]) => return Ok(Value::Int(version.patch as i64)),
         ("semver" | "isSemver", [Value::Text(text)] | [Value::Text(text), Value::Bool(false)]) => text.parse().ok(),
         ("semver" | "isSemver", [Value::Text(text), Value::Bool(true)]) => normalized(text).parse().ok(),
-        _ => return Err(Failure::Types(name)),
+        _ => return Err(Failure::TypeMismatch(name)),
     };
     if name == "isSemver" {
         return Ok(Value::Bool(parsed.is_some()));

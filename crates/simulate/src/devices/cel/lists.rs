@@ -70,21 +70,21 @@ pub(super) fn apply(name: &'static str, values: &[Value], budget: &mut Budget) -
             Some((first @ (Int(_) | Value::Uint(_) | Value::Double(_)), rest)) => rest
                 .iter()
                 .try_fold(first.clone(), |sum, item| operators::arithmetic("+", &[sum, item.clone()], budget))?,
-            Some(_) => return Err(Failure::Types(name)),
+            Some(_) => return Err(Failure::TypeMismatch(name)),
             None => Int(0),
         },
         ("isSorted" | "max" | "min" | "sort", [List(items)]) => ordered(name, items)?,
-        ("sets.contains", [List(all), List(some)]) => Bool(common(all, some, budget)? == some.len()),
-        ("sets.intersects", [List(one), List(other)]) => Bool(common(one, other, budget)? > 0),
+        ("sets.contains", [List(all), List(some)]) => Bool(count_common(all, some, budget)? == some.len()),
+        ("sets.intersects", [List(one), List(other)]) => Bool(count_common(one, other, budget)? > 0),
         ("sets.equivalent", [List(one), List(other)]) => {
-            Bool(common(one, other, budget)? == other.len() && common(other, one, budget)? == one.len())
+            Bool(count_common(one, other, budget)? == other.len() && count_common(other, one, budget)? == one.len())
         }
-        _ => return Err(Failure::Types(name)),
+        _ => return Err(Failure::TypeMismatch(name)),
     })
 }
 
 /// Counts the items of `some` that are in `all`.
-fn common(all: &[Value], some: &[Value], budget: &mut Budget) -> Result<usize, Failure> {
+fn count_common(all: &[Value], some: &[Value], budget: &mut Budget) -> Result<usize, Failure> {
     some.iter().map(|one| Ok(usize::from(one.position(all, budget)?.is_some()))).sum()
 }
 
@@ -103,7 +103,7 @@ fn flatten(items: &[Value], depth: i64, budget: &mut Budget) -> Result<Vec<Value
 fn ordered(name: &'static str, items: &[Value]) -> Outcome {
     // Sorting needs a total order, so all items must have the same type and none can be NaN.
     if !items.iter().all(|item| item.type_name() == items[0].type_name() && item.order(item).is_some()) {
-        return Err(Failure::Types(name));
+        return Err(Failure::TypeMismatch(name));
     }
     let order = |one: &Value, other: &Value| one.order(other).unwrap_or(Ordering::Equal);
     let value = match name {

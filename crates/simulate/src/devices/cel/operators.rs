@@ -36,10 +36,10 @@ fn equality(name: &'static str, values: &[Value], budget: &mut Budget) -> Outcom
         ("==", [one @ (Value::Quantity(_) | Value::Version(_)), other])
             if one.type_name() != other.type_name() && !matches!(other, Value::Null) =>
         {
-            Err(Failure::Types(name))
+            Err(Failure::TypeMismatch(name))
         }
         (_, [one, other]) => Ok(Value::Bool(one.equals(other, budget)? == (name == "=="))),
-        _ => Err(Failure::Types(name)),
+        _ => Err(Failure::TypeMismatch(name)),
     }
 }
 
@@ -47,11 +47,13 @@ fn membership(name: &'static str, values: &[Value], budget: &mut Budget) -> Outc
     let is_version = |value: &Value| matches!(value, Value::Version(_));
     let place = match values {
         // As in Kubernetes, searching for a semver among strings is an error.
-        [Value::Version(_), Value::List(items)] if !items.iter().all(is_version) => return Err(Failure::Types(name)),
-        [Value::Version(_), Value::Map(_)] => return Err(Failure::Types(name)),
+        [Value::Version(_), Value::List(items)] if !items.iter().all(is_version) => {
+            return Err(Failure::TypeMismatch(name));
+        }
+        [Value::Version(_), Value::Map(_)] => return Err(Failure::TypeMismatch(name)),
         [one, Value::List(items)] => one.position(items.iter(), budget)?,
         [one, Value::Map(entries)] => one.position(entries.iter().map(|(key, _)| key), budget)?,
-        _ => return Err(Failure::Types(name)),
+        _ => return Err(Failure::TypeMismatch(name)),
     };
     Ok(Value::Bool(place.is_some()))
 }
@@ -64,7 +66,7 @@ fn order(name: &'static str, values: &[Value], _: &mut Budget) -> Outcome {
         ">" => Ordering::is_gt,
         _ => Ordering::is_ge,
     };
-    order.map(|order| Value::Bool(holds(order))).ok_or(Failure::Types(name))
+    order.map(|order| Value::Bool(holds(order))).ok_or(Failure::TypeMismatch(name))
 }
 
 pub(super) fn arithmetic(name: &'static str, values: &[Value], _: &mut Budget) -> Outcome {
@@ -93,7 +95,7 @@ pub(super) fn arithmetic(name: &'static str, values: &[Value], _: &mut Budget) -
         ("+", [Value::List(one), Value::List(other)]) => {
             Some(Value::List(one.iter().chain(other.iter()).cloned().collect()))
         }
-        _ => return Err(Failure::Types(name)),
+        _ => return Err(Failure::TypeMismatch(name)),
     };
     value.ok_or(Failure::Other("integer overflow or division by zero"))
 }

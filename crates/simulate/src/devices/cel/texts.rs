@@ -30,7 +30,7 @@ pub(super) const NAMES: [&str; 11] = [
     "upperAscii",
 ];
 
-const OUTSIDE: Failure = Failure::Other("string index out of range");
+const OUT_OF_RANGE: Failure = Failure::Other("string index out of range");
 
 pub(super) fn apply(name: &'static str, values: &[Value], budget: &mut Budget) -> Outcome {
     Ok(match (name, values) {
@@ -41,21 +41,23 @@ pub(super) fn apply(name: &'static str, values: &[Value], budget: &mut Budget) -
         ("upperAscii", [Text(text)]) => Value::text(&text.to_ascii_uppercase()),
         ("trim", [Text(text)]) => Value::text(text.trim()),
         ("charAt", [Text(text), Int(place)]) => {
-            Value::text(&text[byte(text, *place)?..].chars().take(1).collect::<String>())
+            Value::text(&text[byte_offset(text, *place)?..].chars().take(1).collect::<String>())
         }
-        ("substring", [Text(text), Int(from)]) => Value::text(&text[byte(text, *from)?..]),
+        ("substring", [Text(text), Int(from)]) => Value::text(&text[byte_offset(text, *from)?..]),
         ("substring", [Text(text), Int(from), Int(to)]) => {
-            Value::text(text.get(byte(text, *from)?..byte(text, *to)?).ok_or(OUTSIDE)?)
+            Value::text(text.get(byte_offset(text, *from)?..byte_offset(text, *to)?).ok_or(OUT_OF_RANGE)?)
         }
         ("replace", [Text(text), Text(old), Text(new), rest @ ..]) => {
-            let times = text.matches(&**old).take(most(name, rest)?).count();
-            budget.spend(Budget::of_text(times.saturating_mul(new.len() + 1)))?;
+            let times = text.matches(&**old).take(count_limit(name, rest)?).count();
+            budget.spend(Budget::string_cost(times.saturating_mul(new.len() + 1)))?;
             Value::text(&text.replacen(&**old, new, times))
         }
-        ("split", [Text(text), Text(separator), rest @ ..]) => split(text, separator, most(name, rest)?, budget)?,
+        ("split", [Text(text), Text(separator), rest @ ..]) => {
+            split(text, separator, count_limit(name, rest)?, budget)?
+        }
         ("join", [List(items)]) => join(items, "", budget)?,
         ("join", [List(items), Text(separator)]) => join(items, separator, budget)?,
-        _ => return Err(Failure::Types(name)),
+        _ => return Err(Failure::TypeMismatch(name)),
     })
 }
 
@@ -70,12 +72,12 @@ pub(super) fn index_of(name: &'static str, text: &str, part: &str, rest: &[Value
                 0
             }
         }
-        [Int(from @ 0..)] => match byte(text, *from) {
+        [Int(from @ 0..)] => match byte_offset(text, *from) {
             Ok(from) => from,
             Err(_) => return Ok(Int(-1)),
         },
-        [Int(_)] => return Err(OUTSIDE),
-        _ => return Err(Failure::Types(name)),
+        [Int(_)] => return Err(OUT_OF_RANGE),
+        _ => return Err(Failure::TypeMismatch(name)),
     };
     let found = if is_last {
         text[..text.floor_char_boundary(from + part.len())].rfind(part)
@@ -86,17 +88,17 @@ pub(super) fn index_of(name: &'static str, text: &str, part: &str, rest: &[Value
 }
 
 /// Returns the byte offset of a character index. The index after the last character maps to the string's length.
-fn byte(text: &str, place: i64) -> Result<usize, Failure> {
+fn byte_offset(text: &str, place: i64) -> Result<usize, Failure> {
     let mut beginnings = text.char_indices().map(|(byte, _)| byte).chain([text.len()]);
-    usize::try_from(place).ok().and_then(|place| beginnings.nth(place)).ok_or(OUTSIDE)
+    usize::try_from(place).ok().and_then(|place| beginnings.nth(place)).ok_or(OUT_OF_RANGE)
 }
 
 /// Parses an optional trailing count argument. A missing or negative count means no limit.
-fn most(name: &'static str, rest: &[Value]) -> Result<usize, Failure> {
+fn count_limit(name: &'static str, rest: &[Value]) -> Result<usize, Failure> {
     match rest {
         [] => Ok(usize::MAX),
         [Int(most)] => Ok(usize::try_from(*most).unwrap_or(usize::MAX)),
-        _ => Err(Failure::Types(name)),
+        _ => Err(Failure::TypeMismatch(name)),
     }
 }
 
@@ -120,8 +122,8 @@ fn split(text: &str, separator: &str, most: usize, budget: &mut Budget) -> Outco
 
 fn join(items: &[Value], separator: &str, budget: &mut Budget) -> Outcome {
     let parts = items.iter().map(|item| match item {
-        Text(part) => budget.spend(Budget::of_text(part.len() + separator.len())).map(|()| &**part),
-        _ => Err(Failure::Types("join")),
+        Text(part) => budget.spend(Budget::string_cost(part.len() + separator.len())).map(|()| &**part),
+        _ => Err(Failure::TypeMismatch("join")),
     });
     Ok(Value::text(&parts.collect::<Result<Vec<_>, _>>()?.join(separator)))
 }
@@ -133,15 +135,17 @@ pub(super) fn search(name: &'static str, values: &[Value], budget: &mut Budget) 
             budget.spend(PATTERN_COST + written.len())?;
             (text, Arc::new(pattern(written)?), rest)
         }
-        _ => return Err(Failure::Types(name)),
+        _ => return Err(Failure::TypeMismatch(name)),
     };
     // In the worst case, every byte is compared with every part of the pattern.
-    budget.spend(text.len().saturating_mul(1 + Budget::of_text(pattern.as_str().len()) / 16))?;
+    budget.spend(text.len().saturating_mul(1 + Budget::string_cost(pattern.as_str().len()) / 16))?;
     match (name, rest) {
         ("matches", []) => Ok(Bool(pattern.is_match(text))),
         ("find", []) => Ok(Value::text(pattern.find(text).map_or("", |found| found.as_str()))),
-        ("findAll", rest) => list(pattern.find_iter(text).take(most(name, rest)?).map(|found| found.as_str()), budget),
-        _ => Err(Failure::Types(name)),
+        ("findAll", rest) => {
+            list(pattern.find_iter(text).take(count_limit(name, rest)?).map(|found| found.as_str()), budget)
+        }
+        _ => Err(Failure::TypeMismatch(name)),
     }
 }
 

@@ -27,7 +27,7 @@ pub(super) enum Node {
     /// `a.b` and `a[b]`.
     Index(Access, Box<[Node; 2]>),
     /// `||` if the flag is true, otherwise `&&`. The flag is the value that short-circuits.
-    Either(bool, Box<[Node; 2]>),
+    Logical(bool, Box<[Node; 2]>),
     Conditional(Box<[Node; 3]>),
     /// A loop condition. The loop continues unless it is false.
     NotFalse(Box<Node>),
@@ -70,19 +70,19 @@ pub(super) fn too_deep() -> String {
 }
 
 impl Node {
-    pub(super) fn of(root: &IdedExpr) -> Result<Self, String> {
-        Reader::default().node(root)
+    pub(super) fn from_ast(root: &IdedExpr) -> Result<Self, String> {
+        TreeBuilder::default().node(root)
     }
 }
 
 #[derive(Default)]
-struct Reader<'a> {
+struct TreeBuilder<'a> {
     variables: Vec<&'a str>,
     depth: u16,
     patterns: usize,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> TreeBuilder<'a> {
     fn node(&mut self, expression: &'a IdedExpr) -> Result<Node, String> {
         if self.depth == MAX_DEPTH {
             return Err(too_deep());
@@ -115,11 +115,11 @@ impl<'a> Reader<'a> {
                     EntryExpr::MapEntry(entry) => {
                         Ok((self.node(&entry.key)?, self.node(&entry.value)?, entry.optional))
                     }
-                    EntryExpr::StructField(_) => Err(unknown("message literals")),
+                    EntryExpr::StructField(_) => Err(unsupported("message literals")),
                 });
                 Node::Map(entries.collect::<Result<_, String>>()?)
             }
-            Expr::Struct(_) | Expr::Unspecified => return Err(unknown("message literals")),
+            Expr::Struct(_) | Expr::Unspecified => return Err(unsupported("message literals")),
         };
         self.depth -= 1;
         Ok(node)
@@ -183,8 +183,8 @@ impl<'a> Reader<'a> {
             };
         }
         Ok(match (&*call.func_name, target, &*call.args) {
-            (parsed::LOGICAL_AND, _, [one, other]) => Node::Either(false, self.pair(one, other)?),
-            (parsed::LOGICAL_OR, _, [one, other]) => Node::Either(true, self.pair(one, other)?),
+            (parsed::LOGICAL_AND, _, [one, other]) => Node::Logical(false, self.pair(one, other)?),
+            (parsed::LOGICAL_OR, _, [one, other]) => Node::Logical(true, self.pair(one, other)?),
             (parsed::CONDITIONAL, _, [condition, then, otherwise]) => {
                 Node::Conditional(Box::new([self.node(condition)?, self.node(then)?, self.node(otherwise)?]))
             }
@@ -211,7 +211,7 @@ impl<'a> Reader<'a> {
         arguments: &'a [IdedExpr],
     ) -> Result<Node, String> {
         let function = operators::find(name).or_else(|| functions::find(name));
-        let function = function.ok_or_else(|| unknown(&format!("the function {name:.64}")))?;
+        let function = function.ok_or_else(|| unsupported(&format!("the function {name:.64}")))?;
         let arguments = target.into_iter().chain(arguments).map(|argument| self.node(argument));
         let mut arguments = arguments.collect::<Result<Vec<_>, _>>()?;
         if let ("matches" | "find" | "findAll", Some(Node::Constant(pattern))) = (name, arguments.get_mut(1))
@@ -241,7 +241,7 @@ fn identifier(expression: &IdedExpr) -> Option<&str> {
     if let Expr::Ident(name) = &expression.expr { Some(name) } else { None }
 }
 
-fn unknown(what: &str) -> String {
+fn unsupported(what: &str) -> String {
     format!("Belay does not support {what}")
 }
 
@@ -253,6 +253,6 @@ fn constant(literal: &LiteralValue) -> Result<Value, String> {
         LiteralValue::UInt(number) => Value::Uint(*number.inner()),
         LiteralValue::Double(number) => Value::Double(*number.inner()),
         LiteralValue::String(text) => Value::text(text.inner()),
-        LiteralValue::Bytes(_) => return Err(unknown("bytes literals")),
+        LiteralValue::Bytes(_) => return Err(unsupported("bytes literals")),
     })
 }

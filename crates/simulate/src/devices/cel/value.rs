@@ -70,8 +70,8 @@ impl Value {
     /// Returns the cost of one pass over the value, excluding nested values.
     pub(super) fn weight(&self) -> usize {
         match self {
-            Self::Text(text) => Budget::of_text(text.len()),
-            Self::Version(version) => Budget::of_text(version.pre.len()),
+            Self::Text(text) => Budget::string_cost(text.len()),
+            Self::Version(version) => Budget::string_cost(version.pre.len()),
             Self::List(items) => items.len(),
             Self::Map(entries) => entries.len(),
             _ => 0,

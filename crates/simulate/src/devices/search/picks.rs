@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use super::Choice;
 use crate::devices::allocate::AllocationQuery;
-use crate::devices::allocation::Hold;
+use crate::devices::allocation::AllocationEntry;
 use crate::devices::claim::{Alternative, Constraint};
 use crate::devices::kinds::{Field, Member, Table};
-use crate::devices::usage::{amounts, lack, wide};
+use crate::devices::usage::{amounts, capacity_obstacle, to_milli_i128};
 use crate::devices::{Allocation, DeviceId};
 use crate::quantity::Quantity;
 
@@ -28,7 +28,7 @@ pub(super) struct Pick<'a> {
     pub(super) claim: usize,
     /// An index into the search's choices.
     pub(super) choice: usize,
-    pub(super) asked: &'a Alternative,
+    pub(super) alternative: &'a Alternative,
     /// The amount consumed of each capacity of a shared device.
     share: Option<Box<[Quantity]>>,
     /// Whether this pick consumed the device's counters.
@@ -38,7 +38,7 @@ pub(super) struct Pick<'a> {
 }
 
 pub(super) struct Picks<'a> {
-    question: AllocationQuery<'a>,
+    query: AllocationQuery<'a>,
     pub(super) all: Vec<Pick<'a>>,
     /// The amount that the picks consume of each counter.
     counters: BTreeMap<u32, i128>,
@@ -52,7 +52,7 @@ const REMAINDERS: usize = 128;
 
 impl<'a> Picks<'a> {
     pub(super) fn new(question: AllocationQuery<'a>, waived: Option<(usize, Range<usize>)>) -> Self {
-        Self { question, all: Vec::new(), counters: BTreeMap::new(), by_remainder: [0; REMAINDERS], waived }
+        Self { query: question, all: Vec::new(), counters: BTreeMap::new(), by_remainder: [0; REMAINDERS], waived }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -71,21 +71,21 @@ impl<'a> Picks<'a> {
 
     /// Checks a device against the earlier picks. The device must be available to the request in isolation.
     pub(super) fn fit(&self, choice: &Choice<'a>, id: DeviceId) -> Fit {
-        let (asked, device) = (choice.asked, self.question.inventory.get(id));
+        let (asked, device) = (choice.alternative, self.query.inventory.get(id));
         // Admin access can reuse another claim's device, but later requests cannot reuse an admin access device.
         if !device.is_shared && self.of_device(id).any(|pick| !asked.admin_access || pick.claim == choice.claim) {
             return Fit::InUse;
         }
-        let is_short = |(counter, amount): &(u32, Quantity)| wide(*amount) > self.counter_left(*counter);
+        let is_short = |(counter, amount): &(u32, Quantity)| to_milli_i128(*amount) > self.counter_left(*counter);
         if self.must_consume_counters(asked, id) && device.counters.iter().any(is_short) {
             return Fit::TooLittleLeft;
         }
-        if !self.constraints(choice).all(|place| self.keeps(choice, place, id)) {
+        if !self.constraints(choice).all(|place| self.satisfies_constraint(choice, place, id)) {
             return Fit::BreaksConstraint;
         }
         let is_shared_already = device.is_shared && self.of_device(id).next().is_some();
         if is_shared_already
-            && lack(self.question.catalog, asked, device, |place| self.capacity_left(id, place)).is_some()
+            && capacity_obstacle(self.query.catalog, asked, device, |place| self.capacity_left(id, place)).is_some()
         {
             return Fit::TooLittleLeft;
         }
@@ -93,41 +93,46 @@ impl<'a> Picks<'a> {
     }
 
     pub(super) fn capacity_left(&self, id: DeviceId, place: usize) -> i128 {
-        let picked: i128 = self.of_device(id).filter_map(|pick| Some(wide(pick.share.as_ref()?[place]))).sum();
-        self.question.usage.capacity_left(self.question.inventory.get(id), place) - picked
+        let picked: i128 = self.of_device(id).filter_map(|pick| Some(to_milli_i128(pick.share.as_ref()?[place]))).sum();
+        self.query.usage.capacity_left(self.query.inventory.get(id), place) - picked
     }
 
     pub(super) fn counter_left(&self, counter: u32) -> i128 {
-        self.question.usage.counter_left(counter) - self.counters.get(&counter).unwrap_or(&0)
+        self.query.usage.counter_left(counter) - self.counters.get(&counter).unwrap_or(&0)
     }
 
     /// Returns whether picking the device consumes counters.
     fn must_consume_counters(&self, asked: &Alternative, id: DeviceId) -> bool {
-        let device = self.question.inventory.get(id);
+        let device = self.query.inventory.get(id);
         !device.counters.is_empty()
             && !asked.admin_access
-            && !self.question.usage.has_consumed_counters(device, id)
+            && !self.query.usage.has_consumed_counters(device, id)
             && !self.of_device(id).any(|pick| pick.has_consumed_counters)
     }
 
     /// Returns the indexes of the constraints that apply to a choice.
     pub(super) fn constraints(&self, choice: &Choice<'a>) -> impl Iterator<Item = usize> {
         let waived = self.waived.as_ref().filter(|(claim, _)| *claim == choice.claim);
-        choice.asked.constraints.iter().copied().filter(move |place| waived.is_none_or(|(_, all)| !all.contains(place)))
+        choice
+            .alternative
+            .constraints
+            .iter()
+            .copied()
+            .filter(move |place| waived.is_none_or(|(_, all)| !all.contains(place)))
     }
 
     pub(super) fn attribute(&self, constraint: &Constraint, id: DeviceId) -> Option<&'a Field> {
-        let kind = &self.question.catalog.selectors.kinds.all[self.question.inventory.get(id).kind as usize];
+        let kind = &self.query.catalog.selectors.kinds.all[self.query.inventory.get(id).kind as usize];
         kind.field(Table::Attributes, &constraint.domain, &constraint.id)
     }
 
     /// Returns the values that a constraint compares. Lists have none if `DRAListTypeAttributes` is disabled.
     pub(super) fn members(&self, field: &'a Field) -> &'a [Member] {
-        if field.is_list && !self.question.catalog.features.list_type_attributes { &[] } else { &field.members }
+        if field.is_list && !self.query.catalog.features.list_type_attributes { &[] } else { &field.members }
     }
 
     /// Returns whether a constraint still holds with this device: all devices share a value, or no two devices do.
-    fn keeps(&self, choice: &Choice<'a>, place: usize, id: DeviceId) -> bool {
+    fn satisfies_constraint(&self, choice: &Choice<'a>, place: usize, id: DeviceId) -> bool {
         let constraint = &choice.constraints[place];
         let Some(own) = self.attribute(constraint, id).map(|field| self.members(field)) else { return false };
         let others = self.of_claim(choice.claim).flat_map(|pick| &pick.attributes).filter(|(of, _)| *of == place);
@@ -142,22 +147,22 @@ impl<'a> Picks<'a> {
     }
 
     pub(super) fn push(&mut self, choice: &Choice<'a>, number: usize, id: DeviceId) {
-        let (asked, device) = (choice.asked, self.question.inventory.get(id));
+        let (asked, device) = (choice.alternative, self.query.inventory.get(id));
         let share = device
             .is_shared
-            .then(|| amounts(self.question.catalog, asked, device).map(Option::unwrap_or_default).collect());
+            .then(|| amounts(self.query.catalog, asked, device).map(Option::unwrap_or_default).collect());
         let attributes =
             self.constraints(choice).filter_map(|place| Some((place, self.attribute(&choice.constraints[place], id)?)));
         let (attributes, has_consumed_counters) = (attributes.collect(), self.must_consume_counters(asked, id));
         if has_consumed_counters {
-            self.pay(id, 1);
+            self.adjust_counters(id, 1);
         }
         self.by_remainder[id.0 as usize % REMAINDERS] += 1;
         self.all.push(Pick {
             device: id,
             claim: choice.claim,
             choice: number,
-            asked,
+            alternative: asked,
             share,
             has_consumed_counters,
             attributes,
@@ -168,27 +173,28 @@ impl<'a> Picks<'a> {
         let Some(pick) = self.all.pop() else { return };
         self.by_remainder[pick.device.0 as usize % REMAINDERS] -= 1;
         if pick.has_consumed_counters {
-            self.pay(pick.device, -1);
+            self.adjust_counters(pick.device, -1);
         }
     }
 
     pub(super) fn clear(&mut self) {
-        *self = Self::new(self.question, self.waived.take());
+        *self = Self::new(self.query, self.waived.take());
     }
 
-    fn pay(&mut self, id: DeviceId, times: i128) {
-        for (counter, amount) in &self.question.inventory.get(id).counters {
-            *self.counters.entry(*counter).or_default() += times * wide(*amount);
+    fn adjust_counters(&mut self, id: DeviceId, times: i128) {
+        for (counter, amount) in &self.query.inventory.get(id).counters {
+            *self.counters.entry(*counter).or_default() += times * to_milli_i128(*amount);
         }
     }
 
     /// Returns one allocation per claim.
     pub(super) fn allocations(self) -> Vec<Allocation> {
-        let empty = Allocation { holds: Vec::new(), node: Some(self.question.node) };
-        let mut allocations = vec![empty; self.question.claims.len()];
-        for Pick { device, claim, asked, share, .. } in self.all {
-            let hold = Hold { request: Arc::clone(&asked.name), device, admin_access: asked.admin_access, share };
-            allocations[claim].holds.push(hold);
+        let empty = Allocation { entries: Vec::new(), node: Some(self.query.node) };
+        let mut allocations = vec![empty; self.query.claims.len()];
+        for Pick { device, claim, alternative: asked, share, .. } in self.all {
+            let hold =
+                AllocationEntry { request: Arc::clone(&asked.name), device, admin_access: asked.admin_access, share };
+            allocations[claim].entries.push(hold);
         }
         allocations
     }

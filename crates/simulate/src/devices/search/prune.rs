@@ -9,17 +9,17 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use super::picks::Fit;
 use super::{Availability, Choice, Position, Search};
 use crate::devices::DeviceId;
-use crate::devices::usage::{amounts, wide};
+use crate::devices::usage::{amounts, to_milli_i128};
 
 pub(super) struct Pruning {
     /// An ID shared by devices that no request of the pod can distinguish.
-    likeness: BTreeMap<DeviceId, u32>,
-    failed: HashSet<Situation>,
+    equivalence_classes: BTreeMap<DeviceId, u32>,
+    failed: HashSet<SearchState>,
 }
 
 /// A request and the relevant state of the earlier picks: each device's equivalence class and the choices that use it.
 #[derive(PartialEq, Eq, Hash)]
-pub(super) struct Situation(usize, Vec<(u32, Vec<usize>)>);
+pub(super) struct SearchState(usize, Vec<(u32, Vec<usize>)>);
 
 /// The steps charged per pick in a [`SearchState`]. A pick uses about 64 bytes, so a search stores at most 32 MB.
 const STEPS_OF_REMEMBERED_PICK: usize = 4;
@@ -32,7 +32,7 @@ const EARLIER_ADMIN: usize = usize::MAX - 1;
 
 impl Pruning {
     pub(super) fn new(search: &Search<'_>) -> Self {
-        let question = search.question;
+        let question = search.query;
         // Each list encodes its own length, so two devices have equal traits only if they are equivalent.
         let mut traits: BTreeMap<DeviceId, Vec<i128>> = BTreeMap::new();
         for (number, choice) in search.choices.iter().enumerate() {
@@ -45,7 +45,10 @@ impl Pruning {
                     traits.extend([shared as i128, device.counters.len() as i128]);
                     traits.extend((0..shared).map(|place| question.usage.capacity_left(device, place)));
                     traits.extend(
-                        device.counters.iter().flat_map(|(counter, amount)| [(*counter).into(), wide(*amount)]),
+                        device
+                            .counters
+                            .iter()
+                            .flat_map(|(counter, amount)| [(*counter).into(), to_milli_i128(*amount)]),
                     );
                     traits
                 });
@@ -56,8 +59,10 @@ impl Pruning {
                     .map(|place| search.picks.attribute(&choice.constraints[place], id));
                 traits.extend(attributes.map(|field| field.map_or(0, |field| i128::from(field.number))));
                 if device.is_shared {
-                    traits
-                        .extend(amounts(question.catalog, choice.asked, device).map(|amount| amount.map_or(-1, wide)));
+                    traits.extend(
+                        amounts(question.catalog, choice.alternative, device)
+                            .map(|amount| amount.map_or(-1, to_milli_i128)),
+                    );
                 }
             }
         }
@@ -66,25 +71,25 @@ impl Pruning {
             let next = numbers.len() as u32;
             (device, *numbers.entry(traits).or_insert(next))
         });
-        Self { likeness: likeness.collect(), failed: HashSet::new() }
+        Self { equivalence_classes: likeness.collect(), failed: HashSet::new() }
     }
 }
 
 impl<'a> Search<'a> {
     /// Returns a device's equivalence class, or `None` if the device is already picked and therefore unique.
-    pub(super) fn likeness(&self, device: DeviceId) -> Option<u32> {
-        let likeness = self.pruning.as_ref()?.likeness.get(&device).copied();
+    pub(super) fn equivalence_class(&self, device: DeviceId) -> Option<u32> {
+        let likeness = self.pruning.as_ref()?.equivalence_classes.get(&device).copied();
         likeness.filter(|_| self.picks.of_device(device).next().is_none())
     }
 
-    pub(super) fn situation(&mut self, demand: usize) -> Option<Situation> {
-        let likeness = &self.pruning.as_ref()?.likeness;
+    pub(super) fn state_key(&mut self, demand: usize) -> Option<SearchState> {
+        let likeness = &self.pruning.as_ref()?.equivalence_classes;
         self.steps += STEPS_OF_REMEMBERED_PICK * self.picks.len();
         let mut holders: BTreeMap<DeviceId, Vec<usize>> = BTreeMap::new();
         for pick in &self.picks.all {
             let still_matters =
-                pick.claim == self.demands[demand].claim || self.question.inventory.get(pick.device).is_shared;
-            let earlier = if pick.asked.admin_access { EARLIER_ADMIN } else { EARLIER };
+                pick.claim == self.demands[demand].claim || self.query.inventory.get(pick.device).is_shared;
+            let earlier = if pick.alternative.admin_access { EARLIER_ADMIN } else { EARLIER };
             holders.entry(pick.device).or_default().push(if still_matters { pick.choice } else { earlier });
         }
         let mut devices: Vec<_> = holders
@@ -92,14 +97,14 @@ impl<'a> Search<'a> {
             .map(|(device, holders)| Some((*likeness.get(&device)?, holders)))
             .collect::<Option<_>>()?;
         devices.sort_unstable();
-        Some(Situation(demand, devices))
+        Some(SearchState(demand, devices))
     }
 
-    pub(super) fn has_failed(&self, situation: Option<&Situation>) -> bool {
+    pub(super) fn has_failed(&self, situation: Option<&SearchState>) -> bool {
         self.pruning.as_ref().zip(situation).is_some_and(|(pruning, situation)| pruning.failed.contains(situation))
     }
 
-    pub(super) fn note_failure(&mut self, situation: Option<Situation>) {
+    pub(super) fn note_failure(&mut self, situation: Option<SearchState>) {
         if let Some((pruning, situation)) = self.pruning.as_mut().zip(situation) {
             pruning.failed.insert(situation);
         }
@@ -128,10 +133,10 @@ impl<'a> Search<'a> {
                     one.availability == Availability::Available && self.picks.fit(choice, one.device) == Fit::Fits
                 });
                 let fitting: Vec<_> = fitting.map(|one| (one.device, number)).collect();
-                if count == 0 || !self.may_serve(choice, count, &fitting) {
+                if count == 0 || !self.may_satisfy(choice, count, &fitting) {
                     continue;
                 }
-                let taken = if choice.asked.admin_access { 0 } else { count };
+                let taken = if choice.alternative.admin_access { 0 } else { count };
                 least = Some(least.map_or(taken, |least| least.min(taken)));
                 wanted.extend(fitting.into_iter().filter(|_| taken > 0));
             }
@@ -139,11 +144,11 @@ impl<'a> Search<'a> {
             needed += least;
         }
         wanted.sort_unstable();
-        self.room(&wanted) >= needed
+        self.max_picks(&wanted) >= needed
     }
 
     /// Returns whether `count` of these devices might be usable together.
-    fn may_serve(&self, choice: &Choice<'a>, count: usize, fitting: &[(DeviceId, usize)]) -> bool {
+    fn may_satisfy(&self, choice: &Choice<'a>, count: usize, fitting: &[(DeviceId, usize)]) -> bool {
         if count == 1 || fitting.len() < count {
             return fitting.len() >= count;
         }
@@ -158,22 +163,23 @@ impl<'a> Search<'a> {
             let mut alike = values.chunk_by(|one, other| one == other);
             if constraint.is_distinct { alike.count() >= count } else { alike.any(|devices| devices.len() >= count) }
         };
-        self.picks.constraints(choice).all(keeps) && (choice.asked.admin_access || self.room(fitting) >= count)
+        self.picks.constraints(choice).all(keeps)
+            && (choice.alternative.admin_access || self.max_picks(fitting) >= count)
     }
 
     /// Returns an upper bound on the picks that these devices allow. `wanted` has device-choice pairs, grouped by device.
-    fn room(&self, wanted: &[(DeviceId, usize)]) -> usize {
+    fn max_picks(&self, wanted: &[(DeviceId, usize)]) -> usize {
         let mut room = 0;
         // Count each partition only against its scarcest counter. Values: partition count and smallest consumption.
         let mut by_counter: BTreeMap<u32, (usize, i128)> = BTreeMap::new();
         for wanted in wanted.chunk_by(|one, other| one.0 == other.0) {
-            let device = self.question.inventory.get(wanted[0].0);
-            let counters = device.counters.iter().map(|(counter, amount)| (*counter, wide(*amount)));
+            let device = self.query.inventory.get(wanted[0].0);
+            let counters = device.counters.iter().map(|(counter, amount)| (*counter, to_milli_i128(*amount)));
             let scarcest = counters
                 .filter(|(_, amount)| *amount > 0)
                 .min_by_key(|(counter, amount)| self.picks.counter_left(*counter) / amount);
             match scarcest {
-                _ if device.is_shared => room += self.shares(wanted),
+                _ if device.is_shared => room += self.max_shares(wanted),
                 Some((counter, amount)) => {
                     let (devices, least) = by_counter.entry(counter).or_insert((0, amount));
                     (*devices, *least) = (*devices + 1, amount.min(*least));
@@ -188,14 +194,15 @@ impl<'a> Search<'a> {
     }
 
     /// Returns an upper bound on how many of these choices can share their common device.
-    fn shares(&self, wanted: &[(DeviceId, usize)]) -> usize {
-        let (id, question) = (wanted[0].0, self.question);
+    fn max_shares(&self, wanted: &[(DeviceId, usize)]) -> usize {
+        let (id, question) = (wanted[0].0, self.query);
         let device = question.inventory.get(id);
         let mut least = vec![i128::MAX; device.capacity.len()];
         for (_, choice) in wanted {
-            for (least, amount) in least.iter_mut().zip(amounts(question.catalog, self.choices[*choice].asked, device))
+            for (least, amount) in
+                least.iter_mut().zip(amounts(question.catalog, self.choices[*choice].alternative, device))
             {
-                *least = amount.map_or(0, wide).min(*least);
+                *least = amount.map_or(0, to_milli_i128).min(*least);
             }
         }
         let each =

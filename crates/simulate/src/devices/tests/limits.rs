@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn a_selector_beyond_a_limit_is_told_which() {
+fn selector_error_reports_exceeded_limit() {
     let doubled = |first: &str, twice: &str, end: &str| {
         format!("cel.bind(a, {first}, {}{end}{}", format!("cel.bind(a, {twice}, ").repeat(40), ")".repeat(41))
     };
@@ -22,19 +22,19 @@ fn a_selector_beyond_a_limit_is_told_which() {
         (vec!["'a'.matches('a')"; 65].join(" && "), "exceeds the limit of 64 regular expressions"),
     ];
     for (expression, expected) in table {
-        let said = World::of(slice(0, plain(1))).ask(&[selecting(&expression)]);
+        let said = World::from_slice(slice(0, plain(1))).describe_allocation(&[selecting(&expression)]);
         assert!(said.contains(expected), "{expression:.60}: {said}");
     }
 }
 
 #[test]
-fn a_long_list_of_serial_numbers_is_within_the_limits() {
+fn long_serial_number_list_is_within_limits() {
     let each: Vec<_> = (1..200).map(|index| format!("device.attributes['gpu.io'].index == {index}")).collect();
-    assert_eq!(World::of(slice(0, plain(2))).ask(&[selecting(&each.join(" || "))]), "gpu-1");
+    assert_eq!(World::from_slice(slice(0, plain(2))).describe_allocation(&[selecting(&each.join(" || "))]), "gpu-1");
 }
 
 #[test]
-fn ordinary_pods_that_do_not_fit_are_refused_without_trying_every_combination() {
+fn pruning_rejects_typical_pods_within_step_limit() {
     let aligned = |devices| constrained(count(devices), "matchAttribute", "numa");
     let pairs = slice(0, gpus(60, |index| json!({"attributes": {"pair": {"int": index / 2}}})));
     let first = selecting("device.attributes['gpu.io'].index == 0");
@@ -50,41 +50,41 @@ fn ordinary_pods_that_do_not_fit_are_refused_without_trying_every_combination() 
         ("any 30 devices, then the same device twice", slice(0, plain(64)), vec![count(30), first.clone(), first]),
     ];
     for (what, slice, claims) in table {
-        let (refusal, why) = World::of(slice).allocate(&claims).unwrap_err();
-        assert!(!refusal.is_given_up(), "{what}: {why}");
+        let (refusal, why) = World::from_slice(slice).allocate(&claims).unwrap_err();
+        assert!(!refusal.is_limit_reached(), "{what}: {why}");
     }
 }
 
 #[test]
-fn the_device_that_the_last_claim_needs_is_left_to_it() {
+fn backtracking_frees_device_needed_by_last_claim() {
     let mut claims = vec![count(1); 31];
     claims.push(selecting("device.attributes['gpu.io'].index == 0"));
-    let said = World::of(slice(0, plain(32))).ask(&claims);
+    let said = World::from_slice(slice(0, plain(32))).describe_allocation(&claims);
     assert!(said.starts_with("gpu-1 gpu-2 ") && said.ends_with(" gpu-31 gpu-0"), "{said}");
 }
 
 #[test]
-fn a_search_that_nothing_shortens_is_given_up() {
+fn unprunable_search_stops_at_step_limit() {
     // Each NUMA node has one of 21 devices left over, which counting misses. The index makes every device unique.
-    let mut world = World::of(slice(0, plain(42)));
+    let mut world = World::from_slice(slice(0, plain(42)));
     let constraints =
         json!({"constraints": [{"matchAttribute": "gpu.io/numa"}, {"distinctAttribute": "gpu.io/index"}]});
     let (refusal, why) = world.allocate(&vec![with(count(2), constraints); 21]).unwrap_err();
-    assert!(refusal.is_given_up() && why.contains("limit of 2000000 steps"), "{why}");
+    assert!(refusal.is_limit_reached() && why.contains("limit of 2000000 steps"), "{why}");
 }
 
 #[test]
-fn a_pod_may_have_512_devices_and_no_more() {
-    let mut world = World::of(slice(0, plain(600)));
+fn pod_is_limited_to_512_devices() {
+    let mut world = World::from_slice(slice(0, plain(600)));
     assert_eq!(world.allocate(&vec![count(1); 512]).unwrap().len(), 512);
     for claims in [vec![count(1); 5000], vec![count(32); 17]] {
         let (refusal, why) = world.allocate(&claims).unwrap_err();
-        assert!(refusal.is_given_up() && why.contains("limit of 512 devices"), "{why}");
+        assert!(refusal.is_limit_reached() && why.contains("limit of 512 devices"), "{why}");
     }
 }
 
 #[test]
-fn thousands_of_slices_take_a_node_no_more_room_than_one() {
+fn per_node_memory_does_not_grow_with_slice_count() {
     const NODES: usize = 3000;
     let slices = (0..NODES).flat_map(|node| {
         let host = json!({"key": "host", "operator": "In", "values": [format!("node-{node}")]});
@@ -95,5 +95,5 @@ fn thousands_of_slices_take_a_node_no_more_room_than_one() {
     });
     let mut world = World::new(NODES, &slices.map(read).collect::<Vec<_>>());
     assert!(world.inventory.nodes.iter().all(|view| view.runs.len() <= 2));
-    assert_eq!(world.ask(&[selecting("device.driver == 'gpu.io'"), count(1)]), "gpu-0 link-0");
+    assert_eq!(world.describe_allocation(&[selecting("device.driver == 'gpu.io'"), count(1)]), "gpu-0 link-0");
 }

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn a_refusal_names_its_cause() {
+fn allocation_error_reports_cause() {
     let two = || slice(0, plain(2));
     let tainted = slice(0, gpus(2, |_| json!({"taints": [{"key": "hot", "value": "very", "effect": "NoSchedule"}]})));
     let uncounted = |count: Value| with(two(), json!({"pool": {"name": "node-0", "resourceSliceCount": count}}));
@@ -21,11 +21,7 @@ fn a_refusal_names_its_cause() {
         (uncounted(json!(0)), vec![count(1)], "is incomplete: it has 1 ResourceSlice, but resourceSliceCount is 0"),
         (uncounted(json!(null)), vec![all()], "Mode All, but device pool node-0 of driver gpu.io is incomplete"),
         (twins, vec![count(1)], "device pool node-0 of driver gpu.io is invalid: duplicate device name gpu"),
-        (
-            two(),
-            vec![constrained(count(2), "matchAttribute", "numa")],
-            "satisfy constraint matchAttribute gpu.io/numa",
-        ),
+        (two(), vec![constrained(count(2), "matchAttribute", "numa")], "satisfy constraint matchAttribute gpu.io/numa"),
         (two(), vec![constrained(all(), "matchAttribute", "numa")], "gpu.io/node-0/gpu-1 does not satisfy constraint"),
         (two(), vec![count(1), count(2)], "too few remain after accounting for the pod's other requests"),
         (partitioned(1, 2, 0), vec![count(1)], "2 have insufficient cores in shared counter set set-0"),
@@ -40,45 +36,45 @@ fn a_refusal_names_its_cause() {
         (two(), vec![count(33)], "requests 33 devices, but the limit is 32 per claim"),
     ];
     for (slice, claims, expected) in table {
-        let said = World::of(slice).ask(&claims);
+        let said = World::from_slice(slice).describe_allocation(&claims);
         assert!(said.contains(expected), "{said:?} does not contain {expected:?}");
     }
 }
 
 #[test]
-fn a_refusal_says_whose_it_is_and_whether_another_node_may_do() {
+fn error_reports_claim_and_whether_all_nodes_fail() {
     let table = [(count(3), false), (count(2), false), (selecting("1 / 0 == 1"), true), (selecting("("), true)];
     for (second, is_for_all_nodes) in table {
-        let (refusal, why) = World::of(slice(0, plain(2))).allocate(&[count(1), second]).unwrap_err();
+        let (refusal, why) = World::from_slice(slice(0, plain(2))).allocate(&[count(1), second]).unwrap_err();
         assert_eq!((refusal.claim(), refusal.is_for_all_nodes()), (1, is_for_all_nodes), "{why}");
     }
 }
 
 #[test]
-fn a_device_that_two_claims_hold_is_free_when_both_are_gone() {
-    let mut world = World::of(partitioned(1, 3, 2));
-    let one = world.hold(&["gpu-0", "gpu-1", "unknown"], &json!({}));
-    let other = world.hold(&["gpu-1", "gpu-0"], &json!({}));
-    world.hold(&["gpu-2"], &json!({"adminAccess": true}));
+fn device_of_two_claims_is_free_after_both_deallocate() {
+    let mut world = World::from_slice(partitioned(1, 3, 2));
+    let one = world.mark_allocated(&["gpu-0", "gpu-1", "unknown"], &json!({}));
+    let other = world.mark_allocated(&["gpu-1", "gpu-0"], &json!({}));
+    world.mark_allocated(&["gpu-2"], &json!({"adminAccess": true}));
     world.usage.release(&world.inventory, &one);
-    assert!(world.ask(&[count(1)]).starts_with("0 of 3 devices are free"));
+    assert!(world.describe_allocation(&[count(1)]).starts_with("0 of 3 devices are free"));
     world.usage.release(&world.inventory, &other);
     assert_eq!(world.usage, Usage::new(&world.inventory));
 }
 
 #[test]
-fn a_share_leaves_the_rest() {
-    let mut world = World::of(shared(1));
-    world.hold(&["gpu-0"], &json!({"shareID": "a", "consumedCapacity": {"memory": 4}}));
+fn share_leaves_remaining_capacity_available() {
+    let mut world = World::from_slice(shared(1));
+    world.mark_allocated(&["gpu-0"], &json!({"shareID": "a", "consumedCapacity": {"memory": 4}}));
     let device = world.inventory.devices().next().unwrap();
     assert!(!world.usage.is_free(device));
-    assert_eq!(world.usage.left(&world.inventory, device), read(json!({"memory": 6})));
-    assert_eq!(world.ask(&[share(6)]), "gpu-0");
+    assert_eq!(world.usage.remaining_capacity(&world.inventory, device), read(json!({"memory": 6})));
+    assert_eq!(world.describe_allocation(&[share(6)]), "gpu-0");
 }
 
 #[test]
-fn a_newer_generation_on_another_node_makes_a_slice_obsolete() {
+fn newer_generation_on_another_node_obsoletes_slice() {
     let newer = with(slice(1, plain(1)), json!({"pool": {"name": "node-0", "generation": 1, "resourceSliceCount": 1}}));
     let mut world = World::new(2, &[read(slice(0, plain(1))), read(newer)]);
-    assert_eq!(world.ask(&[count(1)]), "no device matches request gpu (DeviceClass any)");
+    assert_eq!(world.describe_allocation(&[count(1)]), "no device matches request gpu (DeviceClass any)");
 }

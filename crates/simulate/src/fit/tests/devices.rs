@@ -8,7 +8,7 @@ fn used_up(count: usize) -> Scene {
     Scene::with_classes().gpu_node("a", count).taken("a", count)
 }
 
-fn doubts(report: &FitReport) -> Vec<(&str, Reason)> {
+fn unpredictable_reasons(report: &FitReport) -> Vec<(&str, Reason)> {
     report.unpredictable.iter().map(|one| (one.pod.as_deref().unwrap_or("-"), one.reason)).collect()
 }
 
@@ -17,7 +17,7 @@ fn devices(pod: &PodFit) -> Vec<String> {
 }
 
 #[test]
-fn a_missing_daemon_set_that_claims_one_of_two_gpus_makes_two_pods_need_two_nodes() {
+fn missing_daemon_pod_uses_a_gpu_on_each_new_node() {
     let pending = |scene: Scene| scene.pending("train", 2, "1", &spec(own("one"))).fit();
     assert_eq!(fresh(&pending(used_up(2))), [("gpu", 1)]);
     let report = pending(used_up(2).daemon_set("monitor", "100m", &own("one")));
@@ -26,7 +26,7 @@ fn a_missing_daemon_set_that_claims_one_of_two_gpus_makes_two_pods_need_two_node
 }
 
 #[test]
-fn daemons_that_hold_two_of_three_devices_make_three_pods_need_three_nodes() {
+fn running_daemon_pods_use_devices_on_each_new_node() {
     let scene =
         ["log", "monitor"].into_iter().zip(0..).fold(used_up(3).without(&["ResourceClaim"]), |scene, (set, number)| {
             let scene = scene.daemon_set(set, "0", &own("one")).daemon_pod(set, "a", "0", &json!({}));
@@ -38,7 +38,7 @@ fn daemons_that_hold_two_of_three_devices_make_three_pods_need_three_nodes() {
 }
 
 #[test]
-fn a_claim_for_a_local_and_a_global_device_leaves_only_its_pod_unpredictable() {
+fn mixed_local_and_global_claim_affects_only_its_pod() {
     let mixed = |scene: Scene| {
         let scene = scene.fabric(1).claim_template("mixed", &[request("gpu", 1), request("nic", 1)]);
         scene.group_node("plain", "plain", &json!({})).pending("mixed", 1, "1", &spec(own("mixed"))).pending(
@@ -50,36 +50,36 @@ fn a_claim_for_a_local_and_a_global_device_leaves_only_its_pod_unpredictable() {
     };
     let report = mixed(used_up(1)).fit();
     assert_eq!(places(&report), ["-", "gpu (new 1)"]);
-    assert_eq!(doubts(&report), [("shop/mixed-1", Reason::NonLocalDevice)]);
+    assert_eq!(unpredictable_reasons(&report), [("shop/mixed-1", Reason::NonLocalDevice)]);
     assert_eq!(report.unpredictable[0].claim.as_deref(), Some("mixed"));
     // On an existing node, the pod gets both devices.
     let report = mixed(Scene::with_classes().gpu_node("a", 2)).fit();
     assert_eq!(devices(&report.pods[0]), ["mixed gpu a/gpu-0", "mixed nic fabric/nic-0"]);
-    assert_eq!(doubts(&report), []);
+    assert_eq!(unpredictable_reasons(&report), []);
 }
 
 #[test]
-fn a_daemon_set_with_such_a_claim_is_named_and_takes_its_cpu_all_the_same() {
+fn daemon_set_with_non_local_claim_is_reported_and_uses_cpu() {
     let scene = used_up(4).fabric(1).claim_template("net", &[request("nic", 1)]).daemon_set("agent", "2", &own("net"));
     let report = scene.pending("train", 2, "2", &spec(own("one"))).fit();
     assert_eq!(fresh(&report), [("gpu", 2)]);
-    assert_eq!(doubts(&report), [("shop/agent", Reason::NonLocalDevice)]);
+    assert_eq!(unpredictable_reasons(&report), [("shop/agent", Reason::NonLocalDevice)]);
 }
 
 #[test]
-fn slices_of_a_type_that_count_none_are_incomplete_and_fit_where_they_count_one_or_leave_it_out() {
+fn instance_type_pool_is_incomplete_if_slice_count_is_wrong() {
     for (count, fits) in [(json!(0), false), (json!(2), false), (json!(1), true), (Value::Null, true)] {
         let slice =
             json!({"driver": "gpu.example.com", "pool": {"resourceSliceCount": count}, "devices": [{"name": "gpu-0"}]});
         let scene =
             Scene::with_classes().pool("gpu", &json!({})).offer("m4", 4, 0.1, &["a"]).offer("g4", 4, 1.0, &["a"]);
-        let report = scene.bringing(slice).pending("train", 1, "1", &spec(own("one"))).fit();
+        let report = scene.with_type_slice(slice).pending("train", 1, "1", &spec(own("one"))).fit();
         if fits {
             assert_eq!(report.fresh_nodes[0].instance_types, ["g4"], "{count}");
             assert_eq!(devices(&report.pods[0]), ["one gpu gpu (new 1)/gpu-0"]);
         } else {
             assert_eq!(
-                doubts(&report),
+                unpredictable_reasons(&report),
                 [("-", Reason::IncompletePool), ("shop/train-1", Reason::IncompletePool)],
                 "{count}"
             );
@@ -89,7 +89,7 @@ fn slices_of_a_type_that_count_none_are_incomplete_and_fit_where_they_count_one_
 }
 
 #[test]
-fn what_cannot_be_told_of_a_selector_stays_with_its_pod() {
+fn unpredictable_selector_affects_only_its_pod() {
     let table = [
         ("device.attributes['gpu.example.com'].uuid == 'GPU-a-0'", Some(Reason::PinnedDevice), "-"),
         ("device.attributes['gpu.example.com'].uuid != 'GPU-a-0'", None, "gpu (new 1)"),
@@ -104,12 +104,16 @@ fn what_cannot_be_told_of_a_selector_stays_with_its_pod() {
             used_up(2).claim_template("odd", &[selecting(expression)]).pending("odd", 1, "1", &spec(own("odd")));
         let report = scene.pending("train", 1, "1", &spec(own("one"))).fit();
         assert_eq!(places(&report), [place, "gpu (new 1)"], "{expression}");
-        assert_eq!(doubts(&report), Vec::from_iter(uncertainty.map(|reason| ("shop/odd-1", reason))), "{expression}");
+        assert_eq!(
+            unpredictable_reasons(&report),
+            Vec::from_iter(uncertainty.map(|reason| ("shop/odd-1", reason))),
+            "{expression}"
+        );
     }
 }
 
 #[test]
-fn an_attribute_that_differs_on_all_devices_of_several_nodes_pins_whatever_its_name() {
+fn attribute_unique_across_nodes_pins_a_device() {
     let numbered = |node: &str| {
         spec(json!({"devices": (0..2).map(|number| json!({"name": format!("gpu-{number}"),
         "attributes": {"board": {"string": format!("{node}{number}")}, "index": {"int": number}}})).collect::<Vec<_>>()}))
@@ -120,13 +124,13 @@ fn an_attribute_that_differs_on_all_devices_of_several_nodes_pins_whatever_its_n
         let template = [selecting(&format!("device.attributes['gpu.example.com'].{expression}"))];
         scene.clone().claim_template("odd", &template).pending("odd", 1, "1", &spec(own("odd"))).fit()
     };
-    assert_eq!(doubts(&of("board == 'a1'")), [("shop/odd-1", Reason::PinnedDevice)]);
-    assert_eq!(doubts(&of("board == 'b1'")), [("shop/odd-1", Reason::PinnedDevice)]);
+    assert_eq!(unpredictable_reasons(&of("board == 'a1'")), [("shop/odd-1", Reason::PinnedDevice)]);
+    assert_eq!(unpredictable_reasons(&of("board == 'b1'")), [("shop/odd-1", Reason::PinnedDevice)]);
     assert_eq!(places(&of("index == 1")), ["gpu (new 1)"]);
 }
 
 #[test]
-fn a_selector_that_fails_on_one_node_keeps_the_pod_off_all() {
+fn selector_error_on_one_node_rejects_all_nodes() {
     let without = spec(json!({"devices": [{"name": "gpu-0"}]}));
     let template = [selecting("device.attributes['gpu.example.com'].model == 'a100'")];
     for failing in ["a-gpus", "b-gpus"] {
@@ -138,7 +142,7 @@ fn a_selector_that_fails_on_one_node_keeps_the_pod_off_all() {
 }
 
 #[test]
-fn the_node_that_is_named_for_too_few_devices_is_one_that_has_some() {
+fn example_node_for_too_few_devices_has_devices() {
     let scene = Scene::with_classes()
         .group_node("a", "", &json!({}))
         .group_node("b", "", &json!({}))
@@ -151,7 +155,7 @@ fn the_node_that_is_named_for_too_few_devices_is_one_that_has_some() {
 }
 
 #[test]
-fn pods_that_share_a_claim_go_where_the_first_has_bound_it() {
+fn pods_sharing_a_claim_follow_the_first_allocation() {
     let sharing = |scene: Scene| scene.claim("team", "gpu").pending("train", 3, "2", &spec(shared("team"))).fit();
     assert_eq!(places(&sharing(Scene::with_classes().gpu_node("a", 2).gpu_node("b", 2))), ["a", "a", "-"]);
     let report = sharing(used_up(2));
@@ -161,21 +165,23 @@ fn pods_that_share_a_claim_go_where_the_first_has_bound_it() {
 }
 
 #[test]
-fn a_shared_claim_that_all_nodes_reach_takes_pods_until_its_reservations_are_gone() {
+fn shared_global_claim_accepts_pods_up_to_reservation_limit() {
     let scene = |reserved| used_up(1).fabric(1).allocated("net", "fabric", "nic-0", reserved);
     let report = scene(254).pending("web", 3, "3", &spec(shared("net"))).fit();
     assert_eq!(places(&report), ["a", "gpu (new 1)", "-"]);
     assert!(report.pods[2].because[1].message.contains("256"), "{:?}", report.pods[2]);
     let report = scene(254).daemon_set("agent", "0", &shared("net")).pending("web", 3, "3", &json!({})).fit();
-    assert_eq!(doubts(&report), [("shop/agent", Reason::SharedClaim)]);
+    assert_eq!(unpredictable_reasons(&report), [("shop/agent", Reason::SharedClaim)]);
     assert_eq!(
-        doubts(&scene(253).daemon_set("agent", "0", &shared("net")).pending("web", 3, "3", &json!({})).fit()),
+        unpredictable_reasons(
+            &scene(253).daemon_set("agent", "0", &shared("net")).pending("web", 3, "3", &json!({})).fit()
+        ),
         []
     );
 }
 
 #[test]
-fn a_daemon_set_that_watches_all_devices_takes_none() {
+fn daemon_set_with_admin_access_uses_no_devices() {
     let all =
         json!({"name": "all", "exactly": {"deviceClassName": "gpu", "allocationMode": "All", "adminAccess": true}});
     let scene =
@@ -187,7 +193,7 @@ fn a_daemon_set_that_watches_all_devices_takes_none() {
 }
 
 #[test]
-fn the_alternative_that_was_taken_is_named() {
+fn chosen_subrequest_is_reported() {
     let of = |name: &str, count: i64| json!({"name": name, "deviceClassName": "gpu", "count": count});
     let either = json!({"name": "main", "firstAvailable": [of("large", 4), of("medium", 1)]});
     let scene = Scene::with_classes().gpu_node("a", 2).claim_template("any", &[either]);
@@ -195,7 +201,7 @@ fn the_alternative_that_was_taken_is_named() {
 }
 
 #[test]
-fn an_extended_resource_comes_from_a_plugin_where_a_node_has_one_and_else_from_its_class() {
+fn extended_resource_uses_device_plugin_before_device_class() {
     let asks = spec(json!({"containers": [{"name": "main", "resources": {"requests": {"example.com/gpu": "1"}}}]}));
     let mut scene = Scene::with_classes()
         .change("gpu", &spec(json!({"extendedResourceName": "example.com/gpu"})))
@@ -212,21 +218,24 @@ fn an_extended_resource_comes_from_a_plugin_where_a_node_has_one_and_else_from_i
 }
 
 #[test]
-fn a_pool_of_whose_machines_nothing_tells_is_unpredictable_and_one_that_is_known_to_have_none_is_not() {
+fn pool_is_unpredictable_only_if_its_devices_are_unknown() {
     let scene = Scene::with_classes().pool("gpu", &json!({})).offer("m4", 4, 0.1, &["a"]).pending(
         "train",
         1,
         "1",
         &spec(own("one")),
     );
-    assert_eq!(doubts(&scene.fit()), [("shop/train-1", Reason::UnknownDevices)]);
+    assert_eq!(unpredictable_reasons(&scene.fit()), [("shop/train-1", Reason::UnknownDevices)]);
     let known = scene.clone().node("a", "gpu", &json!({})).fabric(1).offer("m8", 8, 0.2, &["a"]).fit();
-    assert_eq!((doubts(&known), because(&known)), (vec![], vec!["Devices 1".to_owned(), "Devices gpu".to_owned()]));
-    assert_eq!(fresh(&scene.bringing(gpus("", 1)).fit()), [("gpu", 1)]);
+    assert_eq!(
+        (unpredictable_reasons(&known), because(&known)),
+        (vec![], vec!["Devices 1".to_owned(), "Devices gpu".to_owned()])
+    );
+    assert_eq!(fresh(&scene.with_type_slice(gpus("", 1)).fit()), [("gpu", 1)]);
 }
 
 #[test]
-fn a_device_that_its_driver_hides_while_it_is_allocated_is_on_a_fresh_node() {
+fn device_hidden_while_allocated_exists_on_new_node() {
     let template = [selecting("device.attributes['gpu.example.com'].model == 'a100'")];
     let scene = Scene::with_classes()
         .gpu_node("a", 0)
@@ -238,7 +247,7 @@ fn a_device_that_its_driver_hides_while_it_is_allocated_is_on_a_fresh_node() {
 }
 
 #[test]
-fn a_node_that_is_starting_is_expected_to_bring_the_devices_of_its_type() {
+fn uninitialized_node_gets_devices_of_its_instance_type() {
     let starting = json!({"metadata": {"labels": {"karpenter.sh/initialized": "false"}}});
     let scene = Scene::with_classes().pool("gpu", &json!({})).node("b", "gpu", &starting).pending(
         "train",
@@ -247,11 +256,11 @@ fn a_node_that_is_starting_is_expected_to_bring_the_devices_of_its_type() {
         &spec(own("one")),
     );
     assert_eq!(places(&scene.clone().node("a", "gpu", &json!({})).gpus("a", 2).taken("a", 2).fit()), ["b", "b"]);
-    assert_eq!(places(&scene.offer("m4", 4, 0.1, &["a"]).bringing(gpus("", 2)).fit()), ["b", "b"]);
+    assert_eq!(places(&scene.offer("m4", 4, 0.1, &["a"]).with_type_slice(gpus("", 2)).fit()), ["b", "b"]);
 }
 
 #[test]
-fn a_fresh_node_has_what_the_driver_or_plugin_of_its_model_has_not_found_yet() {
+fn new_node_has_devices_missing_on_reference_node() {
     let young = used_up(1).group_node("b", "gpu", &json!({"metadata": {"creationTimestamp": "2026-12-24T11:59:59Z"}}));
     let report = young.pending("train", 1, "1", &spec(own("one"))).fit();
     assert_eq!(devices(&report.pods[0]), ["one gpu gpu (new 1)/gpu-0"]);
@@ -264,7 +273,7 @@ fn a_fresh_node_has_what_the_driver_or_plugin_of_its_model_has_not_found_yet() {
 }
 
 #[test]
-fn another_type_with_such_devices_gets_the_daemon_sets_that_select_by_their_label() {
+fn other_gpu_type_gets_daemon_sets_selecting_gpu_label() {
     let mut selects = own("one");
     selects["nodeSelector"] = json!({"nvidia.com/gpu.present": "true"});
     let labelled = json!({"metadata": {"labels": {"nvidia.com/gpu.present": "true"}}});
@@ -273,14 +282,17 @@ fn another_type_with_such_devices_gets_the_daemon_sets_that_select_by_their_labe
         .node("a", "gpu", &labelled)
         .gpus("a", 1)
         .daemon_set("agent", "0", &selects);
-    let scene =
-        scene.offer("g2", 4, 0.2, &["a"]).bringing(gpus("", 2)).offer("g4", 4, 0.4, &["a"]).bringing(gpus("", 4));
+    let scene = scene
+        .offer("g2", 4, 0.2, &["a"])
+        .with_type_slice(gpus("", 2))
+        .offer("g4", 4, 0.4, &["a"])
+        .with_type_slice(gpus("", 4));
     let report = scene.claim_template("two", &[request("gpu", 2)]).pending("train", 1, "1", &spec(own("two"))).fit();
     assert_eq!(report.fresh_nodes[0].instance_types, ["g4"]);
 }
 
 #[test]
-fn what_a_pending_pod_was_given_already_is_not_in_its_own_way() {
+fn pending_pod_is_not_blocked_by_its_own_allocation() {
     let mut reserved = vec![json!({"resource": "pods", "name": "other"}); 255];
     reserved.push(json!({"resource": "pods", "name": "web-1"}));
     let scene = used_up(1)

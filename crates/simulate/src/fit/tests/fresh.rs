@@ -20,7 +20,7 @@ fn node_pool(over: &Value) -> Scene {
 }
 
 #[test]
-fn nodes_that_exist_come_first_and_fresh_ones_are_filled_beside_their_daemon_sets() {
+fn existing_nodes_fill_first_and_new_nodes_run_daemon_sets() {
     let scene = Scene::default().group_node("a", "general", &json!({})).daemon_set("agent", "1", &json!({}));
     let report = scene.pending("web", 5, "1500m", &json!({})).fit();
     assert_eq!(places(&report), ["a", "a", "general (new 1)", "general (new 1)", "general (new 2)"]);
@@ -34,7 +34,7 @@ fn nodes_that_exist_come_first_and_fresh_ones_are_filled_beside_their_daemon_set
 }
 
 #[test]
-fn of_a_node_pool_all_types_that_would_do_are_named_cheapest_first() {
+fn suitable_instance_types_are_listed_cheapest_first() {
     let report = node_pool(&json!({})).pending("web", 3, "1", &json!({})).fit();
     assert_eq!(report.fresh_nodes[0].instance_types, ["m4", "m8"]);
     assert_eq!(report.fresh_nodes[0].zones, ["a", "b"]);
@@ -44,7 +44,7 @@ fn of_a_node_pool_all_types_that_would_do_are_named_cheapest_first() {
 }
 
 #[test]
-fn each_pool_says_why_it_brings_no_node() {
+fn each_pool_reports_why_it_launches_no_node() {
     let taint = json!({"spec": {"template": {"spec": {"taints": [{"key": "gpu", "effect": "NoSchedule"}]}}}});
     let limited = |cpu: &str| spec(json!({"limits": {"cpu": cpu}}));
     let port = json!({"containers": [{"name": "main", "ports": [{"hostPort": 80}]}]});
@@ -59,11 +59,11 @@ fn each_pool_says_why_it_brings_no_node() {
         (node_pool(&spec(json!({"replicas": 1}))), "1", json!({}), "PoolLimits"),
         (Scene::default().pool("general", &json!({})), "1", json!({}), "NoInstanceType"),
         (node_pool(&json!({})).daemon_set("proxy", "0", &port), "1", spec(port.clone()), "HostPorts"),
-        (node_pool(&json!({})), "1", away_from("cache", "podAffinity", HOST), "PodAffinity"),
+        (node_pool(&json!({})), "1", required_affinity("cache", "podAffinity", HOST), "PodAffinity"),
         (
             node_pool(&json!({})).daemon_set("agent", "0", &json!({})),
             "1",
-            away_from("agent", "podAntiAffinity", HOST),
+            required_affinity("agent", "podAntiAffinity", HOST),
             "PodAntiAffinity",
         ),
     ];
@@ -73,7 +73,7 @@ fn each_pool_says_why_it_brings_no_node() {
 }
 
 #[test]
-fn the_limits_of_a_node_pool_count_for_all_its_fresh_nodes_together() {
+fn node_pool_limits_apply_to_all_new_nodes_together() {
     for limits in [json!({"cpu": "16"}), json!({"nodes": "2"})] {
         let report = node_pool(&spec(json!({"limits": limits}))).pending("web", 3, "8", &json!({})).fit();
         assert_eq!(places(&report), ["general (new 1)", "general (new 2)", "-"]);
@@ -82,17 +82,17 @@ fn the_limits_of_a_node_pool_count_for_all_its_fresh_nodes_together() {
 }
 
 #[test]
-fn rules_between_pods_count_on_fresh_nodes_too() {
-    let apart = full_group().pending("web", 3, "1", &away_from("web", "podAntiAffinity", HOST));
+fn inter_pod_affinity_applies_on_new_nodes() {
+    let apart = full_group().pending("web", 3, "1", &required_affinity("web", "podAntiAffinity", HOST));
     assert_eq!(fresh(&apart.fit()), [("general", 3)]);
     let beside = full_group().daemon_set("agent", "1", &json!({})).pending(
         "web",
         1,
         "1",
-        &away_from("agent", "podAffinity", HOST),
+        &required_affinity("agent", "podAffinity", HOST),
     );
     assert_eq!(fresh(&beside.fit()), [("general", 1)]);
-    let by_zone = full_group().pending("web", 2, "1", &away_from("web", "podAntiAffinity", ZONE)).fit();
+    let by_zone = full_group().pending("web", 2, "1", &required_affinity("web", "podAntiAffinity", ZONE)).fit();
     assert_eq!(because(&by_zone), ["Resources 1", "PodAntiAffinity general"]);
 }
 
@@ -110,7 +110,7 @@ fn a_group_grows_in_any_zone_in_which_it_has_nodes() {
 }
 
 #[test]
-fn a_fresh_node_of_a_group_has_no_label_that_its_model_lacks() {
+fn new_group_node_has_only_reference_node_labels() {
     let asks = |key: &str, operator: &str| {
         let term = json!({"matchExpressions": [{"key": key, "operator": operator}]});
         let required = json!({"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}});
@@ -121,7 +121,7 @@ fn a_fresh_node_of_a_group_has_no_label_that_its_model_lacks() {
 }
 
 #[test]
-fn a_daemon_set_for_one_label_or_another_counts_whatever_the_order_of_the_types() {
+fn daemon_set_with_several_terms_applies_in_any_type_order() {
     let is = |name: &str| json!({"matchExpressions": [{"key": "node.kubernetes.io/instance-type", "operator": "In", "values": [name]}]});
     let either = json!({"affinity": {"nodeAffinity":
         {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [is("x4"), is("y4")]}}}});
@@ -135,7 +135,7 @@ fn a_daemon_set_for_one_label_or_another_counts_whatever_the_order_of_the_types(
 }
 
 #[test]
-fn a_fresh_node_of_a_node_pool_carries_the_static_pods_of_its_nodes_and_the_daemon_sets_of_labels_that_come_later() {
+fn new_node_runs_static_pods_and_daemon_sets_of_late_labels() {
     let mirror = json!({"metadata": {"annotations": {"kubernetes.io/config.mirror": "x"}}});
     let scene = Scene::default()
         .pool("general", &json!({}))
@@ -146,21 +146,22 @@ fn a_fresh_node_of_a_node_pool_carries_the_static_pods_of_its_nodes_and_the_daem
 }
 
 #[test]
-fn a_node_pool_that_was_not_read_grows_like_its_nodes_and_that_is_said() {
+fn unread_node_pool_copies_its_nodes_and_is_reported() {
     let report = Scene::default().node("a", "general", &json!({})).pending("web", 2, "3", &json!({})).fit();
     assert_eq!(places(&report), ["a", "general (new 1)"]);
     assert!(report.unread.iter().any(|unread| unread.kind == "NodePool"));
 }
 
 #[test]
-fn of_groups_that_would_do_one_without_devices_grows() {
+fn group_without_devices_is_preferred() {
     let scene = Scene::with_classes().gpu_node("a", 1).group_node("b", "plain", &json!({}));
     assert_eq!(fresh(&scene.pending("web", 3, "4", &json!({})).fit()), [("plain", 1)]);
 }
 
 #[test]
-fn each_fresh_node_has_its_own_name_in_all_labels_that_hold_one() {
+fn new_node_has_own_name_in_all_node_name_labels() {
     let scene = full_group().change("a", &json!({"metadata": {"labels": {"topology.topolvm.io/node": "a"}}}));
-    let report = scene.pending("web", 3, "1", &away_from("web", "podAntiAffinity", "topology.topolvm.io/node")).fit();
+    let report =
+        scene.pending("web", 3, "1", &required_affinity("web", "podAntiAffinity", "topology.topolvm.io/node")).fit();
     assert_eq!(fresh(&report), [("general", 3)]);
 }

@@ -34,7 +34,7 @@ proptest! {
     #![proptest_config(runner(64))]
 
     #[test]
-    fn no_device_is_given_twice_no_node_is_overfull_and_a_pod_that_an_empty_fresh_node_holds_fits(case in cases()) {
+    fn nothing_is_overallocated_and_feasible_pods_fit(case in cases()) {
         let ((nodes, of_daemon, pods), report) = (&case, scene(&case).fit());
         let taken = nodes.iter().enumerate().flat_map(|(node, (_, taken))| (0..*taken).map(move |gpu| format!("n{node}/gpu-{gpu}")));
         let mut given: HashSet<String> = taken.collect();
@@ -55,7 +55,7 @@ proptest! {
     }
 
     #[test]
-    fn the_order_in_which_a_cluster_is_told_changes_no_answer(case in cases(), seed: u64) {
+    fn input_order_does_not_change_result(case in cases(), seed: u64) {
         let told = |scene: &Scene| json!([scene.fit(), scene.templates()]).to_string();
         prop_assert_eq!(told(&scene(&case)), told(&scene(&case).shuffled(seed)));
     }

@@ -49,7 +49,7 @@ pub struct DeviceClaim {
 
 /// A request for specific devices, or for the first available of several alternatives.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", from = "WrittenRequest")]
+#[serde(rename_all = "camelCase", from = "AnyVersionRequest")]
 pub struct DeviceRequest {
     pub name: String,
     #[serde(skip_serializing_if = "is_default")]
@@ -61,7 +61,7 @@ pub struct DeviceRequest {
 /// A request in any API version. In v1beta1, the fields of `exactly` are at the top level.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct WrittenRequest {
+struct AnyVersionRequest {
     name: String,
     exactly: Option<ExactDeviceRequest>,
     #[serde(default, deserialize_with = "or_default")]
@@ -70,8 +70,8 @@ struct WrittenRequest {
     beside: ExactDeviceRequest,
 }
 
-impl From<WrittenRequest> for DeviceRequest {
-    fn from(WrittenRequest { name, exactly, first_available, beside }: WrittenRequest) -> Self {
+impl From<AnyVersionRequest> for DeviceRequest {
+    fn from(AnyVersionRequest { name, exactly, first_available, beside }: AnyVersionRequest) -> Self {
         let exactly = exactly.or_else(|| (!beside.device_class_name.is_empty()).then_some(beside));
         Self { name, exactly, first_available }
     }

@@ -8,7 +8,7 @@ fn rewritten<T: DeserializeOwned + serde::Serialize>(json: &Value) -> Value {
 }
 
 #[test]
-fn a_device_of_v1beta1_is_written_as_one_of_v1() {
+fn v1beta1_device_is_serialized_as_v1() {
     let v1 = json!({"driver": "gpu.example.com", "devices": [
         {"name": "gpu-0", "attributes": {"index": {"int": 0}}, "capacity": {"memory": {"value": "80"}}},
     ]});
@@ -20,7 +20,7 @@ fn a_device_of_v1beta1_is_written_as_one_of_v1() {
 }
 
 #[test]
-fn a_request_of_v1beta1_is_written_as_one_of_v1_and_no_config_is() {
+fn v1beta1_request_is_serialized_as_v1_without_config() {
     let either = json!({"name": "nic", "firstAvailable": [{"name": "fast", "deviceClassName": "nic"}]});
     let v1 = json!({"devices": {"requests": [
         {"name": "gpu", "exactly": {"deviceClassName": "gpu", "count": 2, "adminAccess": false}}, either,
@@ -34,7 +34,7 @@ fn a_request_of_v1beta1_is_written_as_one_of_v1_and_no_config_is() {
 }
 
 #[test]
-fn what_says_something_by_being_empty_is_kept() {
+fn meaningful_empty_objects_are_preserved() {
     let (allocated, of_all) =
         (json!({"allocation": {}}), json!({"deviceSelector": {}, "taint": {"key": "a", "effect": "None"}}));
     assert_eq!(rewritten::<ResourceClaimStatus>(&allocated), allocated);

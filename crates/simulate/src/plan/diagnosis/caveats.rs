@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use belay_core::labels::{INSTANCE_TYPE, ZONE};
 
-use super::{counted, few};
+use super::{abbreviated_list, counted};
 use crate::cluster::{Cluster, Node, provider_labels};
 use crate::objects::Kind;
 use crate::plan::{Command, PlanContext, ZoneBudget};
 use crate::version::KubernetesVersion;
 
 /// Warns about evicted pods that no controller would recreate.
-pub(super) fn lost(context: &PlanContext<'_>, commands: &[Command]) -> Option<String> {
+pub(super) fn unowned_pods(context: &PlanContext<'_>, commands: &[Command]) -> Option<String> {
     let pods = commands.iter().flat_map(|command| &command.fit.moves).map(|(pod, _)| *pod);
     let mut names: Vec<String> = pods
         .filter(|pod| context.cluster.pods[*pod].is_unmanaged_and_movable())
@@ -28,7 +28,7 @@ pub(super) fn lost(context: &PlanContext<'_>, commands: &[Command]) -> Option<St
 }
 
 /// Warns about pools, zones and labels in the options that match no node.
-pub(super) fn misnamed(context: &PlanContext<'_>) -> Vec<String> {
+pub(super) fn unmatched_options(context: &PlanContext<'_>) -> Vec<String> {
     let cluster = context.cluster;
     let has_nodes = |budget: &&ZoneBudget| {
         let zone = |node: &Node| node.zone.map(|zone| cluster.text(zone));
@@ -53,15 +53,16 @@ pub(super) fn partial_input(cluster: &Cluster, commands: &[Command]) -> Vec<Stri
     let namespaces: BTreeSet<&str> = cluster.pods.iter().map(|pod| cluster.text(pod.namespace)).collect();
     // By default, `kubectl get` lists one namespace, and `cluster-info dump` lists that one and kube-system.
     let is_one = !namespaces.is_empty() && namespaces.iter().filter(|name| **name != "kube-system").count() <= 1;
-    if is_one && !cluster.seen.contains(&Kind::Namespace) {
+    if is_one && !cluster.read_kinds.contains(&Kind::Namespace) {
         let namespaces = Vec::from_iter(namespaces).join(" and ");
         sentences.push(format!(
             "The input only contains pods from {namespaces}. If other namespaces have pods, this plan is wrong; run \
              kubectl with -A."
         ));
     }
-    if !commands.is_empty() && !cluster.seen.contains(&Kind::PodDisruptionBudget) {
-        let sentence = "The input contains no PodDisruptionBudgets. If the cluster has any, they may block these removals.";
+    if !commands.is_empty() && !cluster.read_kinds.contains(&Kind::PodDisruptionBudget) {
+        let sentence =
+            "The input contains no PodDisruptionBudgets. If the cluster has any, they may block these removals.";
         sentences.push(sentence.to_owned());
     }
     if cluster.pods_of_unknown_nodes > 0 {
@@ -74,7 +75,7 @@ pub(super) fn partial_input(cluster: &Cluster, commands: &[Command]) -> Vec<Stri
 }
 
 pub(super) fn pending(cluster: &Cluster) -> Option<String> {
-    let waiting = cluster.pods.iter().filter(|pod| pod.is_waiting).count();
+    let waiting = cluster.pods.iter().filter(|pod| pod.is_provisionable).count();
     let pods = counted(waiting, "pending pod");
     (waiting > 0).then(|| format!("The plan reserves capacity for {pods}, which leaves less for evicted pods."))
 }
@@ -92,7 +93,7 @@ pub(super) fn unknown_prices(context: &PlanContext<'_>) -> Option<String> {
     let is_balanced = unknown.iter().any(|one| context.totals.contains_key(&context.candidates[*one].pool));
     Some(format!(
         "No price is known for {}, so cheaper replacements were not considered{}. {remedy}.",
-        few(&context.names(&unknown)),
+        abbreviated_list(&context.names(&unknown)),
         if is_balanced { " and consolidationPolicy: Balanced was not applied" } else { "" },
     ))
 }

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{MAX_SHOWN, an_hour, counted, few};
+use super::{MAX_SHOWN, abbreviated_list, counted, hourly_price_suffix};
 use crate::cluster::{Cluster, Node, PoolKind};
 use crate::fresh::price::replace;
 use crate::ids::{NodeId, PoolId};
@@ -43,7 +43,7 @@ pub(super) fn blockers(simulator: &mut Simulator<'_>, excluded: &[(NodeId, Exclu
         let Some(key) = kept.by.as_deref().map(|by| (kept.reason, by)) else { continue };
         blockers.entry(key).or_default().push(&cluster.nodes[*node]);
         let saves = |fit: Fit| fit.new_node.is_none_or(|new| replace(cluster, &[*node], &new, false).is_ok());
-        if !worth_it.contains(&key) && simulator.remove(&[*node]).is_ok_and(saves) {
+        if !worth_it.contains(&key) && simulator.simulate_removal(&[*node]).is_ok_and(saves) {
             worth_it.insert(key);
         }
     }
@@ -56,14 +56,14 @@ pub(super) fn blockers(simulator: &mut Simulator<'_>, excluded: &[(NodeId, Exclu
     let sentence = |((reason, by), nodes): ((Reason, &str), Vec<&Node>)| {
         let blocker = excluded.iter().find(|(_, kept)| kept.reason == reason && kept.by.as_deref() == Some(by));
         let cause = blocker.map_or(by, |(_, kept)| kept.message.as_str());
-        let cost = an_hour(price(&nodes));
+        let cost = hourly_price_suffix(price(&nodes));
         let advice = match reason {
             Reason::PodDisruptionBudget => "Check that its pods are Ready, then add replicas or relax the budget",
             Reason::DoNotDisrupt => "Remove the annotation if the workload can be disrupted",
             Reason::Policy => "To remove underutilized nodes too, set consolidationPolicy: WhenEmptyOrUnderutilized",
             _ => "Set consolidateAfter to a valid duration",
         };
-        format!("Only one thing blocks removal of {}{cost}: {cause}. {advice}.", which(cluster, &nodes))
+        format!("Only one thing blocks removal of {}{cost}: {cause}. {advice}.", describe_nodes(cluster, &nodes))
     };
     blockers.into_iter().take(MAX_SHOWN).map(sentence).collect()
 }
@@ -73,14 +73,14 @@ fn price(nodes: &[&Node]) -> Option<f64> {
 }
 
 /// Names a single node, or counts several nodes and names their pool.
-fn which(cluster: &Cluster, nodes: &[&Node]) -> String {
+fn describe_nodes(cluster: &Cluster, nodes: &[&Node]) -> String {
     if let [one] = nodes {
         return format!("node {}", cluster.text(one.name));
     }
     let Some(pool) = nodes[0].pool.filter(|pool| nodes.iter().all(|node| node.pool == Some(*pool))) else {
         return format!("{} nodes", nodes.len());
     };
-    let size = cluster.nodes.iter().filter(|node| node.is_there && node.pool == Some(pool)).count();
+    let size = cluster.nodes.iter().filter(|node| node.has_node_object && node.pool == Some(pool)).count();
     let all = if size == nodes.len() { "all " } else { "" };
     format!("{all}{} nodes in pool {}", nodes.len(), cluster.pool_name(pool))
 }
@@ -100,11 +100,12 @@ pub(super) fn empty_nodes(
         let node = &cluster.nodes[*number];
         let Some(pool) = node.pool.filter(|_| !filled.contains(&Place::Node(*number))) else { continue };
         let kind = cluster.pools[pool].kind;
-        let (remover, words) = match (stays_empty(cluster, &budgets, node, pool), kind) {
+        let (remover, words) = match (empty_node_blocker(cluster, &budgets, node, pool), kind) {
             (Some(why), _) => (None, format!("{} cannot be removed now because {why}", cluster.text(node.name))),
             (None, PoolKind::NodePool) => (Some(kind), "Karpenter removes empty nodes automatically".to_owned()),
             (None, PoolKind::NodeGroup) => {
-                let words = "empty nodes remain unless their node group has an autoscaler and is above its minimum size";
+                let words =
+                    "empty nodes remain unless their node group has an autoscaler and is above its minimum size";
                 (Some(kind), words.to_owned())
             }
         };
@@ -113,15 +114,15 @@ pub(super) fn empty_nodes(
     let sentence = |(words, nodes): (String, Vec<&Node>)| {
         let names: Vec<&str> = nodes.iter().map(|node| cluster.text(node.name)).collect();
         let (noun, is) = if names.len() == 1 { ("Node", "is") } else { ("Nodes", "are") };
-        format!("{noun} {} {is} empty{}: {words}.", few(&names), an_hour(price(&nodes)))
+        format!("{noun} {} {is} empty{}: {words}.", abbreviated_list(&names), hourly_price_suffix(price(&nodes)))
     };
     fates.into_values().map(sentence).collect()
 }
 
 /// Returns what blocks removal of an empty node (Karpenter, `pkg/controllers/disruption/emptiness.go`).
-fn stays_empty(cluster: &Cluster, budgets: &Budgets, node: &Node, pool: PoolId) -> Option<String> {
-    let kept = candidates::keeps(cluster, node);
-    let kept = kept.or_else(|| candidates::waits(cluster, node, &cluster.pools[pool]));
+fn empty_node_blocker(cluster: &Cluster, budgets: &Budgets, node: &Node, pool: PoolId) -> Option<String> {
+    let kept = candidates::disruption_blocker(cluster, node);
+    let kept = kept.or_else(|| candidates::consolidate_after_exclusion(cluster, node, &cluster.pools[pool]));
     kept.map(|kept| kept.message).or_else(|| {
         let closed = budgets.limits().iter().find(|limit| limit.pool == pool && limit.left == 0)?;
         let pool = cluster.pool_name(pool);

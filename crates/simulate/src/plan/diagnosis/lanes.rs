@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use super::{MAX_SHOWN, TIME_WAS_UP, an_hour, counted, few};
+use super::{MAX_SHOWN, TIME_WAS_UP, abbreviated_list, counted, hourly_price_suffix};
 use crate::plan::budget::Limit;
 use crate::plan::{Command, LaneReport, LaneResult, Obstacle, PlanContext};
 
@@ -24,7 +24,7 @@ pub(super) fn small_budgets(context: &PlanContext<'_>) -> Vec<String> {
             if limit.left == 0 { "no removals now" } else { "only one removal at a time" },
             limit.because,
             counted(candidates.len(), "candidate node"),
-            an_hour(context.price(&candidates)),
+            hourly_price_suffix(context.price(&candidates)),
         )
     };
     held.into_iter().take(MAX_SHOWN).map(sentence).collect()
@@ -58,7 +58,7 @@ pub(super) fn time_was_up(lanes: &[LaneReport]) -> Option<String> {
     let list = |title: &str, was_reached: bool| {
         let names: Vec<&str> =
             cut.iter().filter(|lane| (lane.sets > 0) == was_reached).map(|lane| &*lane.name).collect();
-        if names.is_empty() { String::new() } else { format!(" {title}: {}.", few(&names)) }
+        if names.is_empty() { String::new() } else { format!(" {title}: {}.", abbreviated_list(&names)) }
     };
     let sets = counted(lanes.iter().map(|lane| lane.sets).sum(), "simulation");
     Some(format!(

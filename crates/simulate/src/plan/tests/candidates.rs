@@ -16,7 +16,7 @@ fn nodes_and_pods_alone_are_enough_for_a_plan() {
 }
 
 #[test]
-fn a_node_is_nominated_for_twenty_seconds_and_while_the_pod_is_pending() {
+fn nomination_lasts_twenty_seconds_while_pod_is_pending() {
     let both = "nodeclaim/claim-n1, node/n1";
     let table = [
         ("11:59:41", "new-1", both, true),
@@ -38,7 +38,7 @@ fn a_node_is_nominated_for_twenty_seconds_and_while_the_pod_is_pending() {
 }
 
 #[test]
-fn consolidate_after_is_reckoned_for_the_moment_of_the_plan_and_not_for_that_of_the_input() {
+fn consolidate_after_is_evaluated_at_plan_time() {
     for (after, expected) in [("5m", None), ("1h", Some(Reason::ConsolidateAfter))] {
         let not_yet = json!({"status": {"lastPodEventTime": "2026-12-24T11:50:00Z",
             "conditions": [{"type": "Initialized", "status": "True"}]}});

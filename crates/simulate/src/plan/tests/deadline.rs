@@ -20,18 +20,18 @@ fn pools(sizes: [usize; 3], cpu: &str) -> Scene {
 }
 
 #[test]
-fn where_time_is_up_after_the_first_lane_the_second_is_not_visited_found_or_not() {
+fn timeout_after_first_lane_leaves_second_not_visited() {
     for (cpu, first) in [("1", LaneResult::Found), ("4", LaneResult::Unfinished)] {
         let plan = plan_with(&pools([2, 2, 0], cpu), &by_pool(), 1);
         let results: Vec<LaneResult> = plan.lanes.iter().map(|lane| lane.result).collect();
         assert_eq!(results, [first, LaneResult::NotVisited]);
         assert_eq!((plan.exhausted, plan.next_lane.as_deref()), (false, Some("NodePool/b")));
-        assert_says(&plan, "Not searched: NodePool/b.");
+        assert_diagnosis_contains(&plan, "Not searched: NodePool/b.");
     }
 }
 
 #[test]
-fn plans_that_have_time_for_one_set_each_come_to_every_lane_in_turn() {
+fn successive_timed_out_plans_rotate_through_lanes() {
     for sizes in [[2, 2, 2], [1, 2, 1]] {
         let (mut options, mut visited) = (by_pool(), Vec::new());
         for _ in 0..4 {
@@ -44,11 +44,11 @@ fn plans_that_have_time_for_one_set_each_come_to_every_lane_in_turn() {
 }
 
 #[test]
-fn time_for_exactly_all_sets_is_enough_and_one_less_is_said_though_something_was_found() {
+fn timeout_is_reported_only_if_a_set_is_skipped() {
     let (scene, options) = (three_nodes(), PlanOptions::default());
     let sets = scene.plan(&options).lanes[0].sets;
     assert!(plan_with(&scene, &options, sets).exhausted);
     let cut = plan_with(&scene, &options, sets - 1);
     assert_eq!((cut.exhausted, cut.lanes[0].result), (false, LaneResult::Found));
-    assert_says(&cut, "The search timed out");
+    assert_diagnosis_contains(&cut, "The search timed out");
 }

@@ -23,7 +23,7 @@ fn planned(scene: &Scene) -> Plan {
 }
 
 #[test]
-fn a_pod_with_a_claim_moves_to_a_node_that_has_a_device_free_for_it() {
+fn pod_with_claim_moves_to_node_with_free_device() {
     assert_eq!(moves(&planned(&scene(1))), ["b"]);
     assert_eq!(moves(&planned(&scene(2).taken("b", 1))), ["b"]);
     let agent = |scene: Scene| scene.daemon_set("agent", "0", &own("one"));
@@ -34,13 +34,13 @@ fn a_pod_with_a_claim_moves_to_a_node_that_has_a_device_free_for_it() {
 }
 
 #[test]
-fn with_prefixes_it_stays_as_with_karpenter() {
+fn prefix_search_does_not_move_pod_with_claim() {
     let plan = scene(1).plan(&PlanOptions { search: Search::Prefixes, ..PlanOptions::default() });
     assert_eq!((moves(&plan), plan.lanes[0].obstacles[0].reason), (vec![], Reason::Devices));
 }
 
 #[test]
-fn it_stays_where_its_template_is_gone_and_its_own_claim_stands_in_where_none_was_read() {
+fn deleted_template_blocks_move_but_unread_template_does_not() {
     let unread = scene(1).without(&["ResourceClaimTemplate"]);
     assert_eq!(moves(&planned(&unread)), ["b"]);
     let gone = planned(&unread.claim_template("other", &[request("gpu", 1)]));
@@ -54,8 +54,8 @@ fn a_replacement_has_the_devices_for_its_daemon_sets_and_the_pod() {
             .offer("m4", 4, 0.1, &["a"])
             .offer("plain", 2, 0.01, &["a"])
             .offer("g1", 2, 0.02, &["a"])
-            .bringing(gpus("", 1));
-        small.offer("g2", 2, 0.03, &["a"]).bringing(gpus("", 2))
+            .with_type_slice(gpus("", 1));
+        small.offer("g2", 2, 0.03, &["a"]).with_type_slice(gpus("", 2))
     };
     let types = |scene: Scene| planned(&offers(scene)).command.unwrap().replacement.unwrap().instance_types;
     assert_eq!(types(scene(0)), ["g1", "g2"]);
@@ -63,7 +63,7 @@ fn a_replacement_has_the_devices_for_its_daemon_sets_and_the_pod() {
 }
 
 #[test]
-fn later_commands_count_on_the_devices_that_earlier_ones_left() {
+fn later_commands_use_only_remaining_devices() {
     let two = |of_b| {
         let scene = scene(of_b).pool("other", &json!({})).node("c", "other", &json!({})).gpus("c", 1);
         let one = spec(json!({"disruption": {"budgets": [{"nodes": "1"}]}}));
@@ -75,14 +75,14 @@ fn later_commands_count_on_the_devices_that_earlier_ones_left() {
 }
 
 #[test]
-fn a_device_that_all_nodes_reach_goes_with_its_pod() {
+fn non_local_device_moves_with_its_pod() {
     let scene =
         scene(0).without(&["ResourceClaim", "ResourceClaimTemplate"]).claim_template("one", &[request("nic", 1)]);
     assert_eq!(moves(&planned(&scene.fabric(1).holding("train-1", "fabric", "nic-0"))), ["b"]);
 }
 
 #[test]
-fn a_claim_that_is_named_moves_with_its_one_pod_and_stays_where_several_have_it() {
+fn named_claim_moves_only_if_it_has_one_consumer() {
     let scene = |pods| {
         let scene = scene(1).without(&["Pod", "ResourceClaim"]).allocated("team", "a", "gpu-0", pods);
         planned(
@@ -94,17 +94,18 @@ fn a_claim_that_is_named_moves_with_its_one_pod_and_stays_where_several_have_it(
 }
 
 #[test]
-fn no_node_goes_for_devices_of_which_nobody_can_tell_whether_they_are_free() {
+fn unknown_device_availability_blocks_removal() {
     let held = scene(1).pod("other-1", "b", "1", &json!({})).holding("other-1", "b", "gpu-0");
     assert_eq!(moves(&planned(&held.without(&["ResourceClaim"]))), [""; 0]);
-    let small = scene(0).fabric(1).offer("m4", 4, 0.1, &["a"]).offer("g1", 2, 0.02, &["a"]).bringing(gpus("", 1));
+    let small =
+        scene(0).fabric(1).offer("m4", 4, 0.1, &["a"]).offer("g1", 2, 0.02, &["a"]).with_type_slice(gpus("", 1));
     assert_eq!(moves(&planned(&small)), ["gpu (new 1)"]);
     let mixed = small.claim_template("mixed", &[request("gpu", 1), request("nic", 1)]);
     assert_eq!(moves(&planned(&mixed.daemon_set("agent", "0", &own("mixed")))), [""; 0]);
 }
 
 #[test]
-fn a_selector_that_fails_on_a_node_to_which_no_pod_may_move_keeps_its_pod_all_the_same() {
+fn selector_error_on_non_destination_node_blocks_move() {
     let scene = scene(1).claim_template("one", &[selecting("device.attributes['gpu.example.com'].model == 'a100'")]);
     let options = PlanOptions { destinations: crate::plan::Destinations::NodePool, ..PlanOptions::default() };
     let other = scene.group_node("c", "other", &json!({})).gpus("c", 1);
@@ -113,7 +114,7 @@ fn a_selector_that_fails_on_a_node_to_which_no_pod_may_move_keeps_its_pod_all_th
 }
 
 #[test]
-fn a_pod_of_a_device_plugin_moves_with_prefixes_though_a_class_names_its_resource() {
+fn prefix_search_moves_device_plugin_pod_despite_device_class() {
     let plugin = json!({"status": {"allocatable": {"example.com/gpu": "1"}}});
     let asks = spec(json!({"containers": [{"name": "main", "resources": {"requests": {"example.com/gpu": "1"}}}]}));
     let scene = scene(0).without(&["Pod"]).change("a", &plugin).change("b", &plugin).pod("train-1", "a", "0", &asks);

@@ -20,7 +20,7 @@ fn never() -> Value {
 }
 
 #[test]
-fn what_to_change_first_is_said_with_what_it_holds() {
+fn diagnosis_reports_blocker_and_affected_nodes() {
     let table = [
         (
             three_nodes().with(exhausted_budget()),
@@ -43,8 +43,8 @@ fn what_to_change_first_is_said_with_what_it_holds() {
             three_nodes().pool("a", &budget(&json!({"nodes": "10%"}))),
             "budgets of pool a allow only one removal at a time: 1 of 3 nodes allowed at a time (10%), 0 being removed",
         ),
-        (between_pools().pool("b", &budget(&json!({"nodes": "0"}))), "budgets of pool b allow no removals now"),
-        (between_pools(), "pod shop/x-2 blocks removal of node b1: its node selector"),
+        (interleaved_pools().pool("b", &budget(&json!({"nodes": "0"}))), "budgets of pool b allow no removals now"),
+        (interleaved_pools(), "pod shop/x-2 blocks removal of node b1: its node selector"),
         (three_nodes().change("n1", &priced("")), "No price is known for n1,"),
         (three_nodes().without(&["Namespace"]), "The input only contains pods from shop."),
         (three_nodes().without(&["PodDisruptionBudget"]), "The input contains no PodDisruptionBudgets"),
@@ -59,12 +59,12 @@ fn what_to_change_first_is_said_with_what_it_holds() {
         (Scene::default(), "The cluster has no nodes."),
     ];
     for (scene, words) in table {
-        assert_says(&scene.plan(&PlanOptions::default()), words);
+        assert_diagnosis_contains(&scene.plan(&PlanOptions::default()), words);
     }
 }
 
 #[test]
-fn nothing_is_said_to_keep_a_node_alone_that_something_else_keeps_too() {
+fn node_with_two_blockers_has_no_single_blocker() {
     let kept = || three_nodes().with(exhausted_budget());
     let table = [
         (kept().change("web-1", &do_not_disrupt()), "Only one thing blocks removal of node n1"),
@@ -79,7 +79,7 @@ fn nothing_is_said_to_keep_a_node_alone_that_something_else_keeps_too() {
 }
 
 #[test]
-fn a_single_candidate_is_named_with_what_keeps_the_others() {
+fn single_candidate_is_reported_with_top_exclusion_reason() {
     let scene = three_nodes().change("web-1", &do_not_disrupt()).change("web-2", &do_not_disrupt());
     let plan = scene.plan(&PlanOptions::default());
     let expected = "Only node n3 is a candidate for removal. The most common reason is DoNotDisrupt (2 of 2";
@@ -87,7 +87,7 @@ fn a_single_candidate_is_named_with_what_keeps_the_others() {
 }
 
 #[test]
-fn of_an_empty_node_is_said_what_it_costs_and_whether_anything_removes_it() {
+fn empty_node_is_reported_with_cost_and_blocker() {
     let table = [
         (json!({}), json!({}), "Karpenter removes empty nodes"),
         (budget(&json!({"nodes": "0", "reasons": ["Underutilized"]})), json!({}), "Karpenter removes empty nodes"),
@@ -101,32 +101,36 @@ fn of_an_empty_node_is_said_what_it_costs_and_whether_anything_removes_it() {
     ];
     for (pool, node, words) in table {
         let scene = three_nodes().with(exhausted_budget()).pool("b", &pool).node("idle", "b", &node);
-        assert_says(&scene.plan(&PlanOptions::default()), &format!("idle is empty (0.1000 per hour): {words}"));
+        assert_diagnosis_contains(
+            &scene.plan(&PlanOptions::default()),
+            &format!("idle is empty (0.1000 per hour): {words}"),
+        );
     }
 }
 
 #[test]
-fn a_node_that_karpenter_only_takes_for_empty_is_not_said_to_have_no_pods() {
+fn node_treated_as_empty_is_not_reported_as_having_no_pods() {
     let free = json!({"metadata": {"annotations": {"controller.kubernetes.io/pod-deletion-cost": "-2000000000"}}});
     let plan = three_nodes().change("web-1", &free).plan(&PlanOptions::default());
     assert!(plan.excluded[0].message.starts_with("Karpenter treats the node as empty"), "{:?}", plan.excluded);
 }
 
 #[test]
-fn where_karpenter_itself_came_to_nothing_is_said() {
+fn karpenter_failures_are_reported() {
     let mut scene = three_nodes();
     assert_eq!(scene.plan(&PlanOptions::default()).diagnosis, [""; 0]);
     scene.metrics.failures =
         crate::karpenter_metrics::KarpenterFailures { timeouts: 7, failed_validations: 1, failed_launches: 2 };
-    for words in ["timed out in 7 consolidation attempts", "abandoned consolidation of 1 node.", "2 replacement nodes"] {
-        assert_says(&scene.plan(&PlanOptions::default()), words);
+    for words in ["timed out in 7 consolidation attempts", "abandoned consolidation of 1 node.", "2 replacement nodes"]
+    {
+        assert_diagnosis_contains(&scene.plan(&PlanOptions::default()), words);
     }
 }
 
 #[test]
-fn a_kubernetes_whose_rules_are_not_known_is_named() {
+fn newer_kubernetes_version_is_reported() {
     let mut scene = three_nodes().change("n2", &json!({"status": {"nodeInfo": {"kubeletVersion": "v1.99.1-eks-a1"}}}));
-    assert_says(&scene.plan(&PlanOptions::default()), "ignores any changes in 1.99");
+    assert_diagnosis_contains(&scene.plan(&PlanOptions::default()), "ignores any changes in 1.99");
     scene.options.kubernetes_version = Some("1.36".parse().unwrap());
     assert_eq!(scene.plan(&PlanOptions::default()).diagnosis, [""; 0]);
 }

@@ -4,7 +4,7 @@ use super::*;
 use crate::objects::Requirement;
 use crate::testing::{now, object_of};
 
-fn handing_over() -> Value {
+fn execute_budget() -> Value {
     json!({"nodes": "0", "reasons": ["Underutilized"]})
 }
 
@@ -20,35 +20,35 @@ fn tainted() -> Value {
     json!({"spec": {"taints": [{"key": belay_core::taints::CONSOLIDATING, "effect": "NoSchedule"}]}})
 }
 
-fn handed_over(scene: Scene) -> Scene {
-    scene.change("a", &budgets(&json!([handing_over(), {"nodes": "100%"}])))
+fn with_execute_budget(scene: Scene) -> Scene {
+    scene.change("a", &budgets(&json!([execute_budget(), {"nodes": "100%"}])))
 }
 
 /// Creates one 4-core node whose pod would fit on a 2-core node.
 fn too_large() -> Scene {
     let scene = Scene::default().pool("a", &json!({})).offer("m4", 4, 0.1, &["a"]).offer("m2", 2, 0.05, &["a"]);
-    handed_over(scene).node("n1", "a", &tainted()).pod("web-1", "n1", "1500m", &json!({}))
+    with_execute_budget(scene).node("n1", "a", &tainted()).pod("web-1", "n1", "1500m", &json!({}))
 }
 
-fn check(scene: &Scene, replaced: &Replaced) -> Result<Option<NodeClaimNeeds>, Invalid> {
+fn check(scene: &Scene, replaced: &ExpectedReplacement) -> Result<Option<NodeClaimNeeds>, InvalidCommand> {
     let (mut builder, nodes) = (scene.builder(), ["n1".to_owned()]);
     for mut object in scene.objects.iter().map(object_of) {
         disregard_taint(&mut object, &nodes);
-        builder.take(object);
+        builder.add_object(object);
     }
     validate(&builder.finish(now(), scene.options.clone()), &executing(), &nodes, replaced)
 }
 
 #[test]
-fn the_budget_that_hands_a_pool_over_does_not_count_and_a_freeze_does() {
+fn execute_budget_is_ignored_but_freeze_applies() {
     let always = json!({"nodes": "0", "reasons": ["Underutilized"], "schedule": "* * * * *", "duration": "1h"});
     let table = [
-        (json!([handing_over()]), 1, false),
-        (json!([handing_over(), {"nodes": "3", "reasons": ["Drifted"]}]), 1, false),
-        (json!([handing_over(), {"nodes": "2"}]), 2, false),
+        (json!([execute_budget()]), 1, false),
+        (json!([execute_budget(), {"nodes": "3", "reasons": ["Drifted"]}]), 1, false),
+        (json!([execute_budget(), {"nodes": "2"}]), 2, false),
         (json!([{"nodes": "0", "reasons": ["Empty", "Underutilized"]}, {"nodes": "2"}]), 2, false),
-        (json!([handing_over(), {"nodes": "0"}]), 0, false),
-        (json!([handing_over(), always]), 0, false),
+        (json!([execute_budget(), {"nodes": "0"}]), 0, false),
+        (json!([execute_budget(), always]), 0, false),
         (json!([{"nodes": "0"}]), 0, true),
         (json!([always]), 0, true),
         (json!([{"nodes": "2"}]), 2, true),
@@ -60,22 +60,22 @@ fn the_budget_that_hands_a_pool_over_does_not_count_and_a_freeze_does() {
         let line = r#"- {nodes: "0", reasons: [Underutilized]}"#;
         assert_eq!(refused.iter().any(|pool| pool.message.ends_with(line)), is_refused, "{entries}");
     }
-    let unnamed = handed_over(three_nodes()).plan(&PlanOptions::default());
+    let unnamed = with_execute_budget(three_nodes()).plan(&PlanOptions::default());
     assert_eq!(lane(&unnamed, "Cluster").result, LaneResult::NoBudget, "the budget applies to an unlisted pool");
 }
 
 #[test]
-fn a_node_group_and_a_name_of_nothing_are_refused() {
+fn node_group_and_unknown_pool_are_rejected() {
     let cluster = three_nodes().group_node("g1", "g", &json!({})).cluster();
     let refused = refused_pools(&cluster, &["g".to_owned(), "typo".to_owned()]);
     assert!(refused[0].message.contains("node group") && refused[1].message.contains("NodePool typo does not exist"));
 }
 
 #[test]
-fn a_command_is_chosen_among_the_nodes_of_the_pools_that_are_asked_for_and_handed_over() {
+fn command_uses_only_requested_pools_in_execute_mode() {
     let choose = |options: &PlanOptions, pools: &[&str]| {
         let pools: Vec<String> = pools.iter().map(|pool| (*pool).to_owned()).collect();
-        let cluster = handed_over(between_pools()).cluster();
+        let cluster = with_execute_budget(interleaved_pools()).cluster();
         choose_command(&cluster, options, &pools, &|_| true, &mut |_| true).map(|command| command.nodes.join(" "))
     };
     assert_eq!(choose(&executing(), &["a"]).as_deref(), Some("a1 a2"));
@@ -85,7 +85,7 @@ fn a_command_is_chosen_among_the_nodes_of_the_pools_that_are_asked_for_and_hande
 }
 
 #[test]
-fn a_node_with_belays_taint_takes_no_pod_and_a_busy_pod_keeps_its_node() {
+fn tainted_node_gets_no_pods_and_busy_pod_blocks_removal() {
     let tolerant = json!({"spec": {"tolerations": [{"operator": "Exists"}]}});
     let scene = three_nodes().change("n1", &tainted()).change("web-2", &tolerant);
     let plan = scene.plan(&PlanOptions { busy_pods: vec![("shop".into(), "web-3".into())], ..PlanOptions::default() });
@@ -95,26 +95,26 @@ fn a_node_with_belays_taint_takes_no_pod_and_a_busy_pod_keeps_its_node() {
 }
 
 #[test]
-fn a_command_holds_until_something_changes_that_it_counted_on() {
-    let scene = || handed_over(three_nodes()).change("n1", &tainted());
-    assert_eq!(check(&scene(), &Replaced::ByNothingNew), Ok(None));
+fn command_is_valid_until_a_precondition_changes() {
+    let scene = || with_execute_budget(three_nodes()).change("n1", &tainted());
+    assert_eq!(check(&scene(), &ExpectedReplacement::ExistingNodes), Ok(None));
     let table = [
         (scene().change("a", &budgets(&json!([{"nodes": "100%"}]))), ValidationFailure::NotHandedOver),
-        (scene().change("a", &budgets(&json!([handing_over(), {"nodes": "0"}]))), ValidationFailure::NoBudget),
+        (scene().change("a", &budgets(&json!([execute_budget(), {"nodes": "0"}]))), ValidationFailure::NoBudget),
         (scene().pod("job-1", "n1", "1", &do_not_disrupt()), ValidationFailure::NoCandidate),
         (scene().pod("big-2", "n2", "3", &json!({})).pod("big-3", "n3", "3", &json!({})), ValidationFailure::NoPlace),
     ];
     for (scene, reason) in table {
-        assert_eq!(check(&scene, &Replaced::ByNothingNew).unwrap_err().reason, reason);
+        assert_eq!(check(&scene, &ExpectedReplacement::ExistingNodes).unwrap_err().reason, reason);
     }
 }
 
 #[test]
-fn a_replacement_asks_for_the_cheaper_types_and_what_its_pods_need() {
+fn node_claim_has_cheaper_types_and_pod_requirements() {
     let teams = json!([{"key": "team", "operator": "In", "values": ["y", "x"]}]);
     let scene = too_large().change("a", &json!({"spec": {"template": {"spec": {"requirements": teams}}}}));
     let scene = scene.daemon_set("logs", "100m", &json!({}));
-    let needs = check(&scene, &Replaced::ByNodeOf("a".into())).unwrap().unwrap();
+    let needs = check(&scene, &ExpectedReplacement::NewNodeIn("a".into())).unwrap().unwrap();
     let expected = [
         Requirement::one_of("karpenter.sh/capacity-type", ["on-demand"]),
         Requirement::one_of("karpenter.sh/nodepool", ["a"]),
@@ -129,7 +129,7 @@ fn a_replacement_asks_for_the_cheaper_types_and_what_its_pods_need() {
 }
 
 #[test]
-fn a_replacement_is_not_launched_where_it_is_too_small_needless_or_above_the_limits() {
+fn too_small_unneeded_or_over_limit_replacement_is_invalid() {
     let table = [
         (too_large().pod("web-2", "n1", "1", &json!({})), ValidationFailure::ReplacementChanged),
         (
@@ -140,23 +140,23 @@ fn a_replacement_is_not_launched_where_it_is_too_small_needless_or_above_the_lim
         (too_large().change("a", &json!({"spec": {"limits": {"cpu": "3"}}})), ValidationFailure::PoolLimits),
     ];
     for (scene, reason) in table {
-        assert_eq!(check(&scene, &Replaced::ByNodeOf("a".into())).unwrap_err().reason, reason);
+        assert_eq!(check(&scene, &ExpectedReplacement::NewNodeIn("a".into())).unwrap_err().reason, reason);
     }
 }
 
 #[test]
-fn a_replacement_takes_pods_as_soon_as_it_has_started() {
+fn replacement_accepts_pods_once_initialized() {
     let scene = too_large()
         .change("a", &json!({"spec": {"disruption": {"consolidateAfter": "1h"}}}))
         .node("new", "a", &json!({}))
         .change("claim-new", &json!({"status": {"lastPodEventTime": crate::testing::NOW}}));
-    assert_eq!(check(&scene, &Replaced::ByNothingNew).unwrap_err().reason, ValidationFailure::NoPlace);
+    assert_eq!(check(&scene, &ExpectedReplacement::ExistingNodes).unwrap_err().reason, ValidationFailure::NoPlace);
     let scene = scene.change("new", &labelled(&json!({belay_core::labels::REPLACEMENT: "true"})));
-    assert!(check(&scene, &Replaced::ByNothingNew).is_ok());
+    assert!(check(&scene, &ExpectedReplacement::ExistingNodes).is_ok());
 }
 
 #[test]
-fn nothing_is_carried_out_where_pod_disruption_budgets_were_not_read() {
+fn unread_pod_disruption_budgets_block_execution() {
     let read =
         three_nodes().daemon_set("logs", "0", &json!({})).with(json!({"kind": "Event", "metadata": {"name": "e"}}));
     assert_eq!(unread_for_commands(&read.cluster()), None);
@@ -169,7 +169,7 @@ fn chosen(scene: &Scene, is_wanted: &dyn Fn(&CommandReport) -> bool) -> Option<C
 }
 
 #[test]
-fn a_replacement_of_another_pool_takes_its_pods_though_pods_stay_in_their_pools() {
+fn replacement_in_other_pool_is_exempt_from_destinations() {
     let scene = too_large().pool("b", &json!({})).node(
         "new",
         "b",
@@ -178,28 +178,31 @@ fn a_replacement_of_another_pool_takes_its_pods_though_pods_stay_in_their_pools(
     let (mut builder, nodes) = (scene.builder(), ["n1".to_owned()]);
     for mut object in scene.objects.iter().map(object_of) {
         disregard_taint(&mut object, &nodes);
-        builder.take(object);
+        builder.add_object(object);
     }
     let options = PlanOptions { destinations: Destinations::NodePool, ..executing() };
     let cluster = builder.finish(now(), scene.options.clone());
-    assert_eq!(validate(&cluster, &options, &nodes, &Replaced::ByNothingNew), Ok(None));
+    assert_eq!(validate(&cluster, &options, &nodes, &ExpectedReplacement::ExistingNodes), Ok(None));
 }
 
 #[test]
-fn no_command_counts_on_an_empty_node_that_karpenter_may_remove() {
+fn command_avoids_empty_node_that_karpenter_may_remove() {
     let scene = |empty: &Value| {
-        let scene = handed_over(Scene::default().pool("a", &json!({})));
+        let scene = with_execute_budget(Scene::default().pool("a", &json!({})));
         scene.node("n1", "a", &tainted()).pod("web-1", "n1", "1", &json!({})).node("n2", "a", empty)
     };
-    assert_eq!(check(&scene(&json!({})), &Replaced::ByNothingNew).unwrap_err().reason, ValidationFailure::NoPlace);
-    assert_eq!(check(&scene(&do_not_disrupt()), &Replaced::ByNothingNew), Ok(None));
+    assert_eq!(
+        check(&scene(&json!({})), &ExpectedReplacement::ExistingNodes).unwrap_err().reason,
+        ValidationFailure::NoPlace
+    );
+    assert_eq!(check(&scene(&do_not_disrupt()), &ExpectedReplacement::ExistingNodes), Ok(None));
 }
 
 #[test]
-fn a_replacement_that_may_not_be_launched_does_not_keep_a_node_that_needs_none() {
+fn rejected_replace_command_falls_back_to_delete() {
     let scene = Scene::default().pool("a", &json!({})).offer("m4", 4, 0.1, &["a"]).offer("m2", 2, 0.01, &["a"]);
     let scene = scene
-        .change("a", &budgets(&json!([handing_over(), {"nodes": "1"}])))
+        .change("a", &budgets(&json!([execute_budget(), {"nodes": "1"}])))
         .offer("small", 4, 0.02, &["a"])
         .node("n1", "a", &json!({}))
         .pod("web-1", "n1", "1500m", &json!({}))
@@ -212,7 +215,7 @@ fn a_replacement_that_may_not_be_launched_does_not_keep_a_node_that_needs_none()
 
 #[test]
 fn a_command_has_a_hundred_nodes_at_most() {
-    let scene = (0..130).fold(handed_over(Scene::default().pool("a", &json!({}))), |scene, number| {
+    let scene = (0..130).fold(with_execute_budget(Scene::default().pool("a", &json!({}))), |scene, number| {
         let node = format!("n{number}");
         scene.node(&node, "a", &json!({})).pod(&format!("web-{number}"), &node, "100m", &json!({}))
     });

@@ -22,7 +22,7 @@ fn with_types(scene: Scene) -> Scene {
 }
 
 #[test]
-fn a_pool_that_chooses_types_by_its_providers_labels_gets_no_other() {
+fn provider_label_requirements_restrict_instance_types() {
     let table = [
         ("karpenter.k8s.aws/instance-category", "In", "m"),
         ("karpenter.k8s.aws/instance-family", "NotIn", "t3"),
@@ -43,15 +43,15 @@ fn a_pool_that_chooses_types_by_its_providers_labels_gets_no_other() {
 }
 
 #[test]
-fn a_label_that_nothing_tells_of_the_replacement_is_named() {
+fn unknown_replacement_label_is_reported() {
     let key = "karpenter.k8s.aws/instance-hypervisor";
     let scene = with_types(too_large(&json!([{"key": key, "operator": "In", "values": ["nitro"]}])));
     let expected = format!("whether instance type t3.small meets the requirement on label {key}.");
-    assert_says(&scene.plan(&PlanOptions::default()), &expected);
+    assert_diagnosis_contains(&scene.plan(&PlanOptions::default()), &expected);
 }
 
 #[test]
-fn a_type_whose_nodes_lack_a_label_takes_no_pod_that_asks_for_it() {
+fn type_without_label_rejects_pod_that_selects_it() {
     let disk = json!({"karpenter.k8s.aws/instance-local-nvme": "150"});
     let cheap = json!({"eks-node-viewer/instance-price": "0.01", "karpenter.k8s.aws/instance-cpu": "4"});
     let scene = too_large(&json!([])).change("n1", &labelled(&disk));
@@ -72,31 +72,31 @@ fn with_metrics(mut scene: Scene, is_available: bool) -> Scene {
 }
 
 #[test]
-fn by_karpenters_metrics_a_node_is_replaced_by_another_size_of_its_family_and_the_estimate_is_said() {
+fn metrics_allow_same_family_replacement_with_warning() {
     let scene = with_metrics(too_large(&json!([])), true);
     assert_eq!(replacement(&scene), ["m5.large"]);
     let plan = scene.plan(&PlanOptions::default());
-    assert_says(&plan, "Allocatable resources of m5.large are estimated");
+    assert_diagnosis_contains(&plan, "Allocatable resources of m5.large are estimated");
     assert_eq!(plan.command.unwrap().savings_per_hour.as_deref(), Some("0.0960"));
     assert_eq!(replacement(&with_types(scene)), ["t3.small", "m5.large"], "explicit types override metrics");
 }
 
 #[test]
-fn a_reported_type_replaces_nothing_where_it_is_sold_out_or_too_much_of_it_is_reserved() {
+fn unavailable_or_too_small_metrics_type_is_not_used() {
     let reserved = json!({"status": {"allocatable": {"cpu": "2400m"}}});
     assert!(replacement(&with_metrics(too_large(&json!([])), false)).is_empty());
     assert!(replacement(&with_metrics(too_large(&json!([])).change("n1", &reserved), true)).is_empty());
 }
 
 #[test]
-fn a_replacement_has_room_for_daemon_pods_though_their_daemonsets_were_not_read() {
+fn replacement_fits_daemon_pods_of_unread_daemon_sets() {
     let daemon =
         json!({"metadata": {"ownerReferences": [{"apiVersion": "apps/v1", "kind": "DaemonSet", "name": "logs"}]}});
     assert_eq!(replacement(&with_types(too_large(&json!([]))).pod("logs-1", "n1", "1", &daemon)), ["m5.large"]);
 }
 
 #[test]
-fn a_type_has_the_room_of_its_smallest_node_and_the_systems_of_all() {
+fn type_has_smallest_allocatable_and_every_os_of_its_nodes() {
     let linux = json!([{"key": "kubernetes.io/os", "operator": "In", "values": ["linux"]}]);
     let scene = [("n2", "linux"), ("n3", "windows")].iter().fold(too_large(&linux), |scene, (node, system)| {
         let labels = json!({"kubernetes.io/os": system, "eks-node-viewer/instance-price": "0.01"});
@@ -107,15 +107,15 @@ fn a_type_has_the_room_of_its_smallest_node_and_the_systems_of_all() {
 }
 
 #[test]
-fn without_prices_a_balanced_pool_is_not_said_to_save_too_little() {
+fn balanced_policy_is_skipped_without_prices() {
     let scene = three_nodes().pool("a", &json!({"spec": {"disruption": {"consolidationPolicy": "Balanced"}}}));
     let plan = scene.offer("other", 1, 0.1, &["a"]).plan(&PlanOptions::default());
     assert_eq!(nodes(&plan), ["n1", "n2"]);
-    assert_says(&plan, "Balanced was not applied");
+    assert_diagnosis_contains(&plan, "Balanced was not applied");
 }
 
 #[test]
-fn metrics_of_another_region_replace_nothing() {
+fn metrics_from_another_region_are_not_used() {
     let scene = too_large(&json!([])).change("n1", &labelled(&json!({"topology.kubernetes.io/zone": "far"})));
     assert!(replacement(&with_metrics(scene, true)).is_empty());
 }

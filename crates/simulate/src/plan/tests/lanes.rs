@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_pool_that_is_held_by_a_volume_or_by_spread_leaves_the_next_one_its_command() {
+fn blocked_pool_does_not_prevent_command_in_next_pool() {
     let disk = json!({"spec": {"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]}});
     let spread = json!({"spec": {"topologySpreadConstraints": [{"maxSkew": 1, "minDomains": 2,
         "topologyKey": "topology.kubernetes.io/zone", "whenUnsatisfiable": "DoNotSchedule",
@@ -24,7 +24,7 @@ fn a_pool_that_is_held_by_a_volume_or_by_spread_leaves_the_next_one_its_command(
 }
 
 /// Creates nodes from `(name, price, pod CPU)`, plus a node with three free cores that cannot be removed.
-fn beside_three_free_cores(nodes: &[(&str, &str, &str)]) -> Scene {
+fn with_three_free_cores(nodes: &[(&str, &str, &str)]) -> Scene {
     let scene = Scene::default().pool("a", &json!({"spec": {"limits": {"cpu": "0"}}}));
     let scene = scene.node("stays", "a", &json!({})).pod("db-1", "stays", "1", &do_not_disrupt());
     nodes.iter().fold(scene, |scene, (node, price, cpu)| {
@@ -34,17 +34,17 @@ fn beside_three_free_cores(nodes: &[(&str, &str, &str)]) -> Scene {
 }
 
 #[test]
-fn of_commands_that_save_the_same_the_one_wins_that_removes_most_nodes() {
+fn equal_savings_prefer_command_with_more_nodes() {
     // In floating point, 0.7 + 0.1 is less than 0.8.
     for [large, one, other] in [["0.5", "0.25", "0.25"], ["0.8", "0.7", "0.1"]] {
-        let scene = beside_three_free_cores(&[("large", large, "3"), ("one", one, "2"), ("other", other, "1")]);
+        let scene = with_three_free_cores(&[("large", large, "3"), ("one", one, "2"), ("other", other, "1")]);
         assert_eq!(nodes(&scene.plan(&PlanOptions::default())), ["one", "other"], "{large}");
     }
 }
 
 #[test]
 fn the_same_cluster_has_the_same_plan_for_a_thousand_shuffles() {
-    let scene = between_pools().node("a3", "a", &priced("0.2")).pod("x-5", "a3", "1", &json!({}));
+    let scene = interleaved_pools().node("a3", "a", &priced("0.2")).pod("x-5", "a3", "1", &json!({}));
     let options = PlanOptions { coverage: Coverage::Hybrid, ..PlanOptions::default() };
     let told = |scene: &Scene| serde_json::to_string(&scene.plan(&options)).unwrap();
     let expected = told(&scene);

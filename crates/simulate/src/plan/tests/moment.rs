@@ -3,7 +3,7 @@
 use super::*;
 
 fn next(scene: &Scene) -> Option<String> {
-    next_moment(&scene.cluster()).map(|moment| moment.to_string())
+    next_change_time(&scene.cluster()).map(|moment| moment.to_string())
 }
 
 fn at(time: &str) -> String {
@@ -11,7 +11,7 @@ fn at(time: &str) -> String {
 }
 
 #[test]
-fn a_window_counts_when_it_opens_and_when_it_closes() {
+fn budget_window_triggers_replan_on_open_and_close() {
     assert_eq!(next(&three_nodes()), None);
     for (schedule, duration, expected) in
         [("0 14 * * *", "1h", "14:00:00"), ("0 9 * * *", "8h", "17:00:00"), ("0 12 * * *", "10m", "12:10:00")]
@@ -23,7 +23,7 @@ fn a_window_counts_when_it_opens_and_when_it_closes() {
 }
 
 #[test]
-fn the_first_duration_to_end_counts_and_none_that_is_over() {
+fn earliest_future_expiry_triggers_replan() {
     let kept = |value: &str| json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": value}}});
     let scene = three_nodes().pool("a", &json!({"spec": {"disruption": {"consolidateAfter": "1h"}}}));
     assert_eq!(next(&scene.clone().change("web-1", &kept("11h"))), None);

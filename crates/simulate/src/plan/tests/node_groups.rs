@@ -21,7 +21,7 @@ fn tainted(key: &str, effect: &str) -> Value {
 }
 
 #[test]
-fn a_node_of_a_group_is_deleted_where_kube_scheduler_would_place_its_pods() {
+fn group_node_is_deleted_if_kube_scheduler_can_place_its_pods() {
     let none = json!({});
     let spread = |key: &str| {
         json!({"spec": {"topologySpreadConstraints": [{"maxSkew": 1, "topologyKey": key,
@@ -45,7 +45,7 @@ fn a_node_of_a_group_is_deleted_where_kube_scheduler_would_place_its_pods() {
 }
 
 #[test]
-fn a_pending_pod_that_the_winners_replacement_takes_asks_for_no_other_node() {
+fn pending_pod_on_first_replacement_needs_no_second_node() {
     let scene = three_nodes()
         .offer("m4", 4, 0.1, &["a"])
         .offer("m8", 8, 0.2, &["a"])
@@ -60,7 +60,7 @@ fn a_pending_pod_that_the_winners_replacement_takes_asks_for_no_other_node() {
 }
 
 #[test]
-fn a_pod_that_is_not_safe_to_evict_keeps_its_node_unless_cluster_autoscaler_overlooks_it() {
+fn safe_to_evict_false_blocks_unless_pod_is_expendable() {
     for (priority, stays) in [(-10, true), (-11, false)] {
         let annotations = json!({"cluster-autoscaler.kubernetes.io/safe-to-evict": "false"});
         let pod = json!({"metadata": {"annotations": annotations}, "spec": {"priority": priority}});

@@ -13,7 +13,7 @@ fn two_nodes(pod: &serde_json::Value, other: &serde_json::Value) -> Scene {
 }
 
 #[test]
-fn a_node_that_is_tainted_because_it_leaves_is_no_candidate_and_counts_for_the_budget() {
+fn node_with_removal_taint_is_excluded_and_uses_budget() {
     for taint in ["karpenter.sh/disrupted", "ToBeDeletedByClusterAutoscaler"] {
         let leaving = json!({"spec": {"taints": [{"key": taint, "effect": "NoSchedule"}]}});
         let one_at_a_time = json!({"spec": {"disruption": {"budgets": [{"nodes": "1"}]}}});
@@ -27,7 +27,7 @@ fn a_node_that_is_tainted_because_it_leaves_is_no_candidate_and_counts_for_the_b
 }
 
 #[test]
-fn a_pod_is_not_put_where_kube_scheduler_would_not_have_it() {
+fn placement_respects_kube_scheduler_filters() {
     let by_name = json!({"spec": {"affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution":
         {"nodeSelectorTerms": [{"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["n1"]}]}]}}}}});
     let port = json!([{"containerPort": 9000, "hostPort": 9000}]);
@@ -63,7 +63,7 @@ fn a_pod_is_not_put_where_kube_scheduler_would_not_have_it() {
 }
 
 #[test]
-fn what_comes_after_a_replacement_counts_the_pods_on_the_new_node() {
+fn later_commands_see_pods_on_the_replacement() {
     let apart = json!({"metadata": {"labels": {"app": "db"}}, "spec": {"affinity": {"podAntiAffinity":
         {"requiredDuringSchedulingIgnoredDuringExecution":
             [{"labelSelector": {"matchLabels": {"app": "db"}}, "topologyKey": "topology.kubernetes.io/zone"}]}}}});
@@ -86,7 +86,7 @@ fn what_comes_after_a_replacement_counts_the_pods_on_the_new_node() {
 }
 
 #[test]
-fn a_node_group_has_the_budget_that_somebody_gives_its_zones() {
+fn zone_budget_applies_to_node_group() {
     let mut scene = Scene::default();
     for name in ["n1", "n2", "n3", "n4"] {
         scene = scene.group_node(name, "workers", &json!({})).pod(&format!("web-{name}"), name, "100m", &json!({}));
@@ -97,7 +97,7 @@ fn a_node_group_has_the_budget_that_somebody_gives_its_zones() {
 }
 
 #[test]
-fn amounts_past_all_bounds_are_amounts_like_others() {
+fn huge_quantities_do_not_overflow() {
     let disk =
         json!({"status": {"allocatable": {"ephemeral-storage": "9000P"}, "capacity": {"ephemeral-storage": "9000P"}}});
     let mut scene = Scene::default().pool("a", &json!({})).offer("m4", 4, 0.1, &["a"]);
@@ -112,7 +112,7 @@ fn amounts_past_all_bounds_are_amounts_like_others() {
 }
 
 #[test]
-fn where_namespaces_were_not_read_pods_that_might_repel_each_other_stay_apart() {
+fn anti_affinity_is_assumed_if_namespaces_are_unread() {
     for (key, value, going) in
         [("kubernetes.io/metadata.name", "shop", 0), ("team", "x", 0), ("kubernetes.io/metadata.name", "other", 1)]
     {
@@ -123,7 +123,7 @@ fn where_namespaces_were_not_read_pods_that_might_repel_each_other_stay_apart() 
 }
 
 #[test]
-fn an_obstacle_names_the_rule_that_really_is_in_the_way() {
+fn obstacle_reports_the_blocking_rule() {
     let scene = || two_nodes(&json!({}), &do_not_disrupt());
     let settling = scene().pool("a", &json!({"spec": {"disruption": {"consolidateAfter": "1h"}}}));
     let disk = json!({"spec": {"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]}});
@@ -161,7 +161,7 @@ fn each_node_whose_replacement_is_not_cheaper_has_its_obstacle() {
 }
 
 #[test]
-fn a_drained_pod_whose_volume_goes_with_its_node_keeps_no_other_node() {
+fn drained_pod_with_local_volume_blocks_no_other_node() {
     let disk = json!({"spec": {"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]}});
     let here = json!({"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": ["n3"]}]});
     let scene = (three_nodes().change("web-3", &disk))

@@ -17,14 +17,14 @@ fn each_node_counts_once_with_its_price() {
     let counts: Vec<_> = summary.nodes.iter().map(|(outcome, tally)| (outcome.obstacle(), tally.count)).collect();
     assert_eq!(counts, [("None", 2), ("DoNotDisrupt", 1)]);
     assert_eq!(
-        format!("{:.2} {:.2}", summary.savings_per_hour, summary.nodes[&Outcome::Goes].cost_per_hour),
+        format!("{:.2} {:.2}", summary.savings_per_hour, summary.nodes[&Outcome::Removed].cost_per_hour),
         "0.20 0.20"
     );
     assert_eq!(summary.kept_by, None);
 }
 
 #[test]
-fn one_pod_or_one_budget_that_keeps_a_pool_is_named_and_two_are_not() {
+fn kept_by_is_set_only_for_a_single_blocker() {
     let by = |scene: &Scene| summary(scene).kept_by.map(|kept| kept.by);
     let closed = json!({"spec": {"disruption": {"budgets": [{"nodes": "0"}]}}});
     assert_eq!(by(&three_nodes().pool("a", &closed)).as_deref(), Some("the budget of a"));

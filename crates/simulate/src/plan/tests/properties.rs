@@ -9,7 +9,7 @@ use crate::simulation::Simulator;
 use crate::testing::{Scene, runner};
 
 /// Returns one of several scheduling constraints for a pod.
-fn manner(number: u8, name: &str) -> Value {
+fn scheduling_constraint(number: u8, name: &str) -> Value {
     let selector = json!({"matchLabels": {"app": name.split('-').next()}});
     let term = |key: &str| json!({"topologyKey": key, "labelSelector": selector});
     let spread = |key: &str, when: &str| {
@@ -52,7 +52,7 @@ prop_compose! {
             scene = scene.node(&name, &format!("p{}", number % pools), &json!({"metadata": {"labels": labels}}));
             for (place, (size, manner_of, app)) in pods.iter().enumerate() {
                 let pod = format!("w{app}-{number}-{place}");
-                scene = scene.pod(&pod, &name, &format!("{}m", size * 100), &manner(*manner_of, &pod));
+                scene = scene.pod(&pod, &name, &format!("{}m", size * 100), &scheduling_constraint(*manner_of, &pod));
             }
         }
         scene
@@ -75,8 +75,8 @@ fn best_of_all(scene: &Scene) -> Vec<String> {
     let mut simulator = Simulator::new(&cluster);
     let sets = (1_u32..1 << found.eligible.len())
         .map(|bits| (0..found.eligible.len()).filter(move |one| bits & (1 << one) != 0));
-    let sets = sets.map(Iterator::collect::<Vec<_>>).filter(|set| context.budgets.left().take_all(&context, set));
-    let commands = sets.filter_map(|set| Command::find(&context, &mut simulator, &set).ok());
+    let sets = sets.map(Iterator::collect::<Vec<_>>).filter(|set| context.budgets.remaining().take_all(&context, set));
+    let commands = sets.filter_map(|set| Command::simulate(&context, &mut simulator, &set).ok());
     let best = commands.min_by(|one, other| one.compare(other, &context));
     best.iter().flat_map(|best| context.names(&best.set)).map(str::to_owned).collect()
 }
@@ -85,19 +85,19 @@ proptest! {
     #![proptest_config(runner(64))]
 
     #[test]
-    fn the_same_cluster_has_the_same_plan_whatever_order_it_is_told_in(scene in scene(), seed in any::<u64>()) {
+    fn input_order_does_not_change_plan(scene in scene(), seed in any::<u64>()) {
         let told = |scene: &Scene| serde_json::to_string(&scene.plan(&PlanOptions::default())).unwrap();
         prop_assert_eq!(told(&scene), told(&scene.shuffled(seed)));
     }
 
     #[test]
-    fn a_lane_that_is_searched_to_its_end_leaves_no_better_set_out(scene in scene()) {
+    fn finished_search_matches_brute_force(scene in scene()) {
         let plan = scene.plan(&PlanOptions::default());
         prop_assert_eq!(nodes(&plan), best_of_all(&scene), "{:?}", plan);
     }
 
     #[test]
-    fn the_nodes_of_a_pools_lane_are_of_that_pool(scene in scene()) {
+    fn pool_lane_removes_only_nodes_of_that_pool(scene in scene()) {
         let plan = scene.plan(&PlanOptions { coverage: Coverage::NodePoolAz, ..PlanOptions::default() });
         for command in plan.command.iter().chain(&plan.further) {
             prop_assert_eq!(&command.node_pools, &[command.lane.split('/').nth(1).unwrap()]);
@@ -105,7 +105,7 @@ proptest! {
     }
 
     #[test]
-    fn going_on_is_never_worse_than_what_karpenter_tries(scene in scene()) {
+    fn full_search_is_never_worse_than_prefix_search(scene in scene()) {
         for coverage in [Coverage::Cluster, Coverage::NodePool, Coverage::Hybrid] {
             let by = |search| scene.plan(&PlanOptions { coverage, search, ..PlanOptions::default() });
             let (full, prefixes) = (by(Search::Full), by(Search::Prefixes));
@@ -114,7 +114,7 @@ proptest! {
     }
 
     #[test]
-    fn every_pod_of_a_node_that_goes_has_a_node_that_stays(scene in scene()) {
+    fn every_evicted_pod_moves_to_a_remaining_node(scene in scene()) {
         for destinations in [Destinations::Cluster, Destinations::NodePool] {
             let plan = scene.plan(&PlanOptions { destinations, ..PlanOptions::default() });
             let gone = nodes(&plan);

@@ -13,15 +13,15 @@ proptest! {
         pods in vec((0_i64..20, 0_i64..20, 0_usize..200, any::<bool>()), 1..60),
     ) {
         let mut of_nodes: Vec<[i64; 2]> = free.iter().map(|(one, other)| [*one, *other]).collect();
-        let mut index = Free::new(of_nodes.concat(), 2);
+        let mut index = FreeResources::new(of_nodes.concat(), 2);
         for (one, other, closed, is_undone) in pods {
             let closed = NodeId::from_index(closed);
             let requests = [(Resource(0), one), (Resource(1), other)];
-            let open = NodeSet::of(of_nodes.len(), |node| node != closed);
+            let open = NodeSet::from_fn(of_nodes.len(), |node| node != closed);
             let fits = |free: &[i64; 2]| free[0] >= one && free[1] >= other;
             let expected = NodeId::all(of_nodes.len()).zip(&of_nodes).find(|(node, free)| *node != closed && fits(free));
             let expected = expected.map(|(node, _)| node);
-            prop_assert_eq!(index.first(open.words(), &requests, |_| true), expected);
+            prop_assert_eq!(index.first_fit(open.words(), &requests, |_| true), expected);
             if let Some(node) = expected {
                 index.take(node, &requests, 1);
                 if is_undone {

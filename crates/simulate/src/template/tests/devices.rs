@@ -11,7 +11,7 @@ fn devices(template: &NodeTemplate) -> Vec<String> {
     template.devices.iter().map(told).collect()
 }
 
-fn doubts(scene: &Scene) -> Vec<(Option<String>, Reason)> {
+fn unpredictable_reasons(scene: &Scene) -> Vec<(Option<String>, Reason)> {
     scene.templates().unpredictable.into_iter().map(|one| (one.pod, one.reason)).collect()
 }
 
@@ -22,7 +22,7 @@ fn tainted(node: &str) -> Value {
 }
 
 #[test]
-fn claims_are_made_anew_of_their_template_and_those_of_other_pods_are_gone() {
+fn daemon_claims_are_recreated_and_other_claims_dropped() {
     let scene = Scene::with_classes().gpu_node("a", 3).taken("a", 1).claim_template("two", &[request("gpu", 2)]);
     let scene = scene.daemon_set("monitor", "0", &own("two")).daemon_pod("monitor", "a", "0", &json!({})).holding(
         "monitor-a",
@@ -35,7 +35,7 @@ fn claims_are_made_anew_of_their_template_and_those_of_other_pods_are_gone() {
 }
 
 #[test]
-fn pools_are_told_apart_by_their_drivers_and_keep_their_order() {
+fn device_pools_are_distinct_per_driver_and_ordered() {
     let slice = |name: &str, driver: &str, pool: &str| {
         let mut spec = gpus("a", 1);
         (spec["driver"], spec["pool"]["name"]) = (driver.into(), pool.into());
@@ -52,7 +52,7 @@ fn pools_are_told_apart_by_their_drivers_and_keep_their_order() {
 }
 
 #[test]
-fn a_device_taint_comes_with_a_fresh_node_only_where_all_of_several_have_it_or_a_rule_gives_it_to_all() {
+fn device_taint_is_copied_only_if_common_or_from_global_rule() {
     let rule = |selector: Value| {
         json!({"kind": "DeviceTaintRule", "metadata": {"name": "r"},
             "spec": {"deviceSelector": selector, "taint": {"key": "ecc", "effect": "NoSchedule"}}})
@@ -74,7 +74,7 @@ fn a_device_taint_comes_with_a_fresh_node_only_where_all_of_several_have_it_or_a
 }
 
 #[test]
-fn a_shared_device_says_what_is_left_of_it() {
+fn shared_device_reports_remaining_capacity() {
     let device = json!({"name": "gpu-0", "allowMultipleAllocations": true, "capacity": {"memory": {"value": "80Gi"}}});
     let share =
         json!({"name": "gpu", "exactly": {"deviceClassName": "gpu", "capacity": {"requests": {"memory": "30Gi"}}}});
@@ -92,17 +92,17 @@ fn a_hidden_device_is_inferred_and_marked() {
 }
 
 #[test]
-fn of_a_pool_that_spans_nodes_a_fresh_one_has_the_share_of_its_model() {
+fn multi_node_pool_copies_only_reference_node_devices() {
     let devices_of_two = json!([{"name": "gpu-a", "nodeName": "a"}, {"name": "gpu-b", "nodeName": "b"}]);
     let across = spec(
         json!({"nodeName": null, "perDeviceNodeSelection": true, "pool": {"name": "rack"}, "devices": devices_of_two}),
     );
     let scene = Scene::with_classes().gpu_node("a", 0).change("a-gpus", &across);
-    assert_eq!((devices(&template(&scene)), doubts(&scene)), (vec!["gpu-a free".to_owned()], vec![]));
+    assert_eq!((devices(&template(&scene)), unpredictable_reasons(&scene)), (vec!["gpu-a free".to_owned()], vec![]));
 }
 
 #[test]
-fn a_shared_claim_is_kept_and_one_that_is_bound_to_another_node_keeps_the_pod_off() {
+fn shared_claim_is_reused_unless_bound_to_another_node() {
     let scene = Scene::with_classes().gpu_node("a", 1).fabric(1).daemon_set("agent", "1", &shared("team"));
     let kept = template(&scene.clone().allocated("team", "fabric", "nic-0", 1));
     assert_eq!((&*kept.pods[0].devices[0].pool, &*kept.free["cpu"]), ("fabric", "3"));
@@ -112,11 +112,14 @@ fn a_shared_claim_is_kept_and_one_that_is_bound_to_another_node_keeps_the_pod_of
         let template = template(&scene);
         assert_eq!((pods(&template), &*template.free["cpu"]), (vec![("shop/agent", true, Some(Reason::Devices))], "4"));
     }
-    assert_eq!(doubts(&scene.claim("team", "gpu")), [(Some("shop/agent".to_owned()), Reason::SharedClaim)]);
+    assert_eq!(
+        unpredictable_reasons(&scene.claim("team", "gpu")),
+        [(Some("shop/agent".to_owned()), Reason::SharedClaim)]
+    );
 }
 
 #[test]
-fn what_cannot_be_told_stays_with_its_pod_which_keeps_its_cpu() {
+fn unpredictable_pod_uses_cpu_and_affects_no_other_pod() {
     let mirror = json!({"metadata": {"annotations": {"kubernetes.io/config.mirror": "x"}}, "spec": own("one")});
     let base = Scene::with_classes().gpu_node("a", 2).daemon_set("monitor", "0", &own("one"));
     let mixed = base.clone().fabric(1).claim_template("mixed", &[request("gpu", 1), request("nic", 1)]);
@@ -127,14 +130,14 @@ fn what_cannot_be_told_stays_with_its_pod_which_keeps_its_cpu() {
     ];
     for (scene, reason) in table {
         let template = template(&scene);
-        assert_eq!(doubts(&scene), [(Some("shop/agent".to_owned()), reason)]);
+        assert_eq!(unpredictable_reasons(&scene), [(Some("shop/agent".to_owned()), reason)]);
         assert_eq!(devices(&template), ["gpu-0 shop/monitor", "gpu-1 free"], "{reason:?}");
         assert!(template.pods[0].devices.is_empty() && template.free["cpu"] == "3", "{reason:?}");
     }
 }
 
 #[test]
-fn an_incomplete_pool_is_named_and_other_pools_keep_their_devices() {
+fn incomplete_pool_is_reported_and_others_are_unaffected() {
     let scene = Scene::with_classes().gpu_node("a", 1).group_node("b", "other", &json!({})).gpus("b", 1);
     let report = scene.change("a-gpus", &spec(json!({"pool": {"resourceSliceCount": 2}}))).templates();
     let [uncertainty] = &*report.unpredictable else { panic!("{report:?}") };
@@ -143,7 +146,7 @@ fn an_incomplete_pool_is_named_and_other_pools_keep_their_devices() {
 }
 
 #[test]
-fn differences_name_devices_and_attributes_but_not_what_each_machine_has_of_its_own() {
+fn differences_list_devices_but_not_unique_attributes() {
     let mut other = gpus("c", 2);
     other["devices"][1]["attributes"]["model"]["string"] = "h100".into();
     let scene = Scene::with_classes().gpu_node("a", 2).gpu_node("b", 1).gpu_node("c", 2).change("c-gpus", &spec(other));
@@ -155,18 +158,18 @@ fn differences_name_devices_and_attributes_but_not_what_each_machine_has_of_its_
 }
 
 #[test]
-fn a_pool_without_nodes_is_of_a_type_that_has_the_devices_of_its_daemon_sets() {
+fn empty_pool_uses_type_with_devices_for_daemon_sets() {
     let scene = Scene::with_classes().pool("gpu", &json!({})).daemon_set("monitor", "0", &own("one"));
-    let scene = scene.offer("m4", 4, 0.1, &["a"]).offer("g4", 4, 1.0, &["a"]).bringing(gpus("", 1));
+    let scene = scene.offer("m4", 4, 0.1, &["a"]).offer("g4", 4, 1.0, &["a"]).with_type_slice(gpus("", 1));
     assert_eq!(template(&scene).instance_type.as_deref(), Some("g4"));
 }
 
 #[test]
-fn without_classes_or_slices_in_the_input_a_claim_is_unpredictable_rather_than_refused() {
+fn claim_is_unpredictable_without_classes_or_slices() {
     let scene = Scene::with_classes().gpu_node("a", 1).daemon_set("agent", "1", &own("one"));
     for kind in ["DeviceClass", "ResourceSlice"] {
         assert_eq!(
-            doubts(&scene.clone().without(&[kind])),
+            unpredictable_reasons(&scene.clone().without(&[kind])),
             [(Some("shop/agent".to_owned()), Reason::UnknownDevices)],
             "{kind}"
         );

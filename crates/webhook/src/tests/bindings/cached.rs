@@ -10,7 +10,7 @@ async fn a_burst_of_binds_needs_no_write_afterwards() {
         for name in &names {
             stage.store(pod("level", name));
             if is_seen {
-                stage.see(&pod("level", name));
+                stage.cache_pod(&pod("level", name));
             }
         }
         // Bind concurrently, as the scheduler does.
@@ -25,7 +25,7 @@ async fn a_burst_of_binds_needs_no_write_afterwards() {
         let bound = futures::future::try_join_all(binds).await.unwrap();
         let values: BTreeSet<_> = bound.iter().map(|(_, _, value)| *value).collect();
         assert_eq!(values.len(), 30, "each position in each zone has a distinct cost: {bound:?}");
-        assert_eq!((stage.asked().len(), stage.stamps()), (30, "30".to_owned()), "one small read for each");
+        assert_eq!((stage.api_requests().len(), stage.stamps()), (30, "30".to_owned()), "one small read for each");
 
         // The controller must agree with the costs.
         let mut controller = Cluster::new(belay_decide::cost::Options::default(), SignedDuration::from_mins(10));
@@ -43,7 +43,7 @@ async fn a_burst_of_binds_needs_no_write_afterwards() {
             let merge = json!({"spec": {"nodeName": node},
                 "metadata": {"annotations": {COST: value.to_string(), MANAGED: record}}});
             let raw = merged(pod("level", name), &merge);
-            let known = project::cost::pod(&serde_json::from_value(raw).unwrap(), &LeftOut::default(), now);
+            let known = project::cost::pod(&serde_json::from_value(raw).unwrap(), &CostExclusions::default(), now);
             controller.put_pod(known, now);
         }
         controller.reconcile(now);
@@ -52,8 +52,9 @@ async fn a_burst_of_binds_needs_no_write_afterwards() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn ranks_are_kept_up_to_date_once_all_watches_are_filled_and_until_the_end() {
-    let costs = Costs::new(Cluster::new(belay_decide::cost::Options::default(), SignedDuration::from_mins(10)));
+async fn ranks_are_updated_from_sync_until_shutdown() {
+    let costs =
+        DeletionCostCache::new(Cluster::new(belay_decide::cost::Options::default(), SignedDuration::from_mins(10)));
     let (health, stop) = (Health::new("nodes", Gauge::default()), CancellationToken::new());
     let keeping = tokio::spawn(costs.clone().keep_ranked(vec![health.clone()], stop.clone()));
     let mut sink = CostSink(Some(costs.clone()));
@@ -72,7 +73,7 @@ async fn ranks_are_kept_up_to_date_once_all_watches_are_filled_and_until_the_end
     sink.apply(node("n2"));
     tokio::time::sleep(Duration::from_millis(300)).await;
     ranked(&[]).await;
-    health.absent();
+    health.mark_absent();
     ranked(&["n2"]).await;
     sink.replace(vec![node("n1"), node("n2"), node("n3")]);
     ranked(&["n1", "n2", "n3"]).await;
@@ -83,12 +84,12 @@ async fn ranks_are_kept_up_to_date_once_all_watches_are_filled_and_until_the_end
 }
 
 #[test]
-fn a_bind_that_waits_for_the_cache_keeps_no_other_request_waiting() {
+fn bind_waiting_for_cache_does_not_block_other_requests() {
     let runtime = crate::runtime().unwrap();
     let stage = Arc::new(runtime.block_on(stage()));
     stage.store(pod("web", "web-1"));
     let binding = Arc::clone(&stage);
     let bound = async move { binding.bind(&bind("web-1", "n1")).await };
-    let bound = stage.costs.write(|_| others_pass(&runtime, bound));
+    let bound = stage.costs.write(|_| assert_other_tasks_run(&runtime, bound));
     assert_eq!(runtime.block_on(bound).unwrap(), Some(stage.rank("n1")));
 }

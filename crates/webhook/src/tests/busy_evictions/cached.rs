@@ -5,9 +5,9 @@ use super::*;
 #[tokio::test]
 async fn a_busy_pod_is_held_from_the_cache_and_recorded_once() {
     let api = api(&[]).await;
-    let mut webhook = ruled(Some(&api)).await;
-    webhook.knows_idle(RUNNER);
-    webhook.knows_owner(runner("r-1", &json!({"phase": "Online", "job": 7})));
+    let mut webhook = webhook_with_rules(Some(&api)).await;
+    webhook.cache_idle_pod(RUNNER);
+    webhook.cache_owner(runner("r-1", &json!({"phase": "Online", "job": 7})));
     for _ in 0..3 {
         let (counted, response) = webhook.evict(EVICTION).await;
         assert_eq!(counted, "Hold PodBusy");
@@ -25,11 +25,11 @@ async fn a_busy_pod_is_held_from_the_cache_and_recorded_once() {
         assert!(response["status"]["details"].get("retryAfterSeconds").is_none(), "clients would retry by themselves");
     }
     assert_eq!(webhook.recorded(), [("Busy", "Runner.ci.example r r-1".into())]);
-    assert_eq!(api.asked(), [], "a busy pod needs no live read");
+    assert_eq!(api.take_requests(), [], "a busy pod needs no live read");
 }
 
 #[tokio::test]
-async fn what_the_cache_knows_of_a_pod_that_stays_is_enough() {
+async fn pod_that_is_not_idle_needs_no_live_read() {
     let told = |status: Value| runner("r-1", &status);
     let table = [
         ("a job", told(json!({"phase": "Online", "job": 7})), "Hold PodBusy"),
@@ -40,19 +40,19 @@ async fn what_the_cache_knows_of_a_pod_that_stays_is_enough() {
     ];
     for (name, owner, expected) in table {
         let api = api(&[]).await;
-        let mut webhook = ruled(Some(&api)).await;
-        webhook.knows_idle(RUNNER);
-        webhook.knows_owner(owner);
+        let mut webhook = webhook_with_rules(Some(&api)).await;
+        webhook.cache_idle_pod(RUNNER);
+        webhook.cache_owner(owner);
         assert_eq!(webhook.evict(EVICTION).await.0, expected, "{name}");
         assert_eq!(webhook.recorded().len(), usize::from(expected.starts_with("Hold")), "{name}");
-        assert_eq!(api.asked(), [], "{name}");
+        assert_eq!(api.take_requests(), [], "{name}");
     }
 }
 
 #[tokio::test]
-async fn a_pod_that_works_by_its_linked_pods_is_held() {
-    let webhook = ruled(None).await;
-    webhook.knows_idle(RUNNER);
+async fn pod_with_running_linked_pod_is_held() {
+    let webhook = webhook_with_rules(None).await;
+    webhook.cache_idle_pod(RUNNER);
     let mut sink = LinkedSink { index: webhook.handlers.index.clone(), label: "job-of".into() };
     let fields = sink.fields();
     sink.apply(project::busy::linked(&serde_json::from_value(job(1, "Running")).unwrap(), "job-of", &fields).unwrap());
@@ -60,7 +60,7 @@ async fn a_pod_that_works_by_its_linked_pods_is_held() {
 }
 
 #[tokio::test]
-async fn a_dry_run_warns_and_leaves_nothing() {
+async fn dry_run_warns_without_side_effects() {
     let api = api(&[(OWNER, Reply::Json(runner("r-1", &json!({"phase": "Online"})))), (LINKED, list(&[]))]).await;
     let in_body = DRY_RUN.replace("rec-6dbcd878fd-98q5c", NAME);
     let by_url = EVICTION.replacen("\"dryRun\": false", "\"dryRun\": true", 1).replacen(
@@ -73,9 +73,9 @@ async fn a_dry_run_warns_and_leaves_nothing() {
         [(json!({"phase": "Online", "job": 7}), "the pod is busy"), (json!({"phase": "Online"}), "the pod's owner r")]
     {
         for review in [&in_body, &by_url] {
-            let mut webhook = ruled(Some(&api)).await;
-            webhook.knows_idle(RUNNER);
-            webhook.knows_owner(runner("r-1", &job));
+            let mut webhook = webhook_with_rules(Some(&api)).await;
+            webhook.cache_idle_pod(RUNNER);
+            webhook.cache_owner(runner("r-1", &job));
             let (counted, response) = webhook.evict(review).await;
             assert_eq!(counted, "Allow DryRun");
             let warning = response["warnings"][0].as_str().unwrap();
@@ -87,10 +87,10 @@ async fn a_dry_run_warns_and_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn a_rule_may_let_busy_pods_go() {
-    let mut webhook = ruled(None).await;
-    webhook.knows_idle(EASY);
-    webhook.knows_owner(runner("r-1", &json!({"job": 7})));
+async fn rule_can_allow_eviction_of_busy_pods() {
+    let mut webhook = webhook_with_rules(None).await;
+    webhook.cache_idle_pod(EASY);
+    webhook.cache_owner(runner("r-1", &json!({"job": 7})));
     assert_eq!(webhook.evict(EVICTION).await.0, "Allow NotProtected");
     assert_eq!(webhook.recorded(), []);
 }
@@ -101,115 +101,118 @@ fn is_handed_over(recorded: &[(&'static str, String)]) -> bool {
 }
 
 #[tokio::test]
-async fn what_a_rule_has_nothing_against_may_still_be_handed_over() {
-    let alive = [(POD, Reply::Json(pod("p", &of_runner(), &json!({}))))];
+async fn pod_allowed_by_rule_can_still_be_held_for_handover() {
+    let alive = [(POD, Reply::Json(pod("p", &runner_ref(), &json!({}))))];
     let api = api(&alive).await;
 
-    let mut webhook = ruled(Some(&api)).await;
-    webhook.knows_idle(PLAIN);
-    webhook.fill();
+    let mut webhook = webhook_with_rules(Some(&api)).await;
+    webhook.cache_idle_pod(PLAIN);
+    webhook.cache_deployment();
     let (counted, _) = webhook.evict(EVICTION).await;
     let recorded = webhook.recorded();
     assert!(counted.starts_with("Hold ") && is_handed_over(&recorded), "idle: {counted} {recorded:?}");
 
-    let mut webhook = ruled(Some(&api)).await;
-    webhook.knows_pod(PLAIN, pod("p", &of_runner(), &json!({"work": ""})));
-    webhook.fill();
+    let mut webhook = webhook_with_rules(Some(&api)).await;
+    webhook.cache_pod(PLAIN, pod("p", &runner_ref(), &json!({"work": ""})));
+    webhook.cache_deployment();
     assert_eq!(webhook.evict(EVICTION).await.0, "Hold PodBusy");
     assert_eq!(webhook.recorded(), [("Busy", "Runner.ci.example r r-1".into())], "one after the other");
 
-    webhook.knows_hold(HoldReason::Busy, "Released");
+    webhook.cache_hold(HoldReason::Busy, "Released");
     let (counted, _) = webhook.evict(EVICTION).await;
     let recorded = webhook.recorded();
     assert!(counted.starts_with("Hold ") && is_handed_over(&recorded), "released: {counted} {recorded:?}");
 }
 
 #[tokio::test]
-async fn a_request_that_a_rule_answers_keeps_the_drain_of_the_pods_handover_going() {
-    let mut webhook = ruled(None).await;
-    webhook.knows_pod(PLAIN, pod("p", &of_runner(), &json!({"work": ""})));
-    webhook.fill();
-    webhook.knows_hold(HoldReason::Busy, "Active");
-    webhook.hold();
+async fn request_held_by_rule_extends_handover_drain() {
+    let mut webhook = webhook_with_rules(None).await;
+    webhook.cache_pod(PLAIN, pod("p", &runner_ref(), &json!({"work": ""})));
+    webhook.cache_deployment();
+    webhook.cache_hold(HoldReason::Busy, "Active");
+    webhook.cache_handover_hold();
     assert_eq!(webhook.evict(EVICTION).await.0, "Hold PodBusy");
-    let noted = webhook.records.try_recv().map(|entry| entry.what);
-    assert!(matches!(&noted, Ok(What::Asked { name, .. }) if *name == format!("{NAME}-p")), "{noted:?}");
+    let noted = webhook.records.try_recv().map(|entry| entry.operation);
+    assert!(
+        matches!(&noted, Ok(Operation::SetLastRequestedAt { name, .. }) if *name == format!("{NAME}-p")),
+        "{noted:?}"
+    );
 }
 
 #[tokio::test]
-async fn a_pod_that_its_rule_released_goes_where_no_policy_protects_it() {
-    let mut webhook = ruled(None).await;
-    webhook.knows_pod(PLAIN, pod("p", &of_runner(), &json!({"work": ""})));
-    webhook.knows_hold(HoldReason::Busy, "Released");
+async fn released_pod_without_policy_is_evicted() {
+    let mut webhook = webhook_with_rules(None).await;
+    webhook.cache_pod(PLAIN, pod("p", &runner_ref(), &json!({"work": ""})));
+    webhook.cache_hold(HoldReason::Busy, "Released");
     assert_eq!(webhook.evict(EVICTION).await.0, "Allow Released");
     assert_eq!(webhook.recorded(), []);
 }
 
 #[tokio::test]
-async fn busy_pods_are_held_where_handovers_are_switched_off() {
+async fn busy_pods_are_held_when_handovers_are_disabled() {
     let api = api(&[]).await;
-    let webhook = ruled_with("evictionHold: {enabled: false}", Some(&api), |_| {}).await;
-    webhook.fill();
+    let webhook = webhook_with_rules_and("evictionHold: {enabled: false}", Some(&api), |_| {}).await;
+    webhook.cache_deployment();
     assert_eq!(webhook.evict(EVICTION).await.0, "uncounted", "no rule selects the pod, and handovers are disabled");
-    webhook.knows_idle(PLAIN);
+    webhook.cache_idle_pod(PLAIN);
     assert_eq!(webhook.evict(EVICTION).await.0, "Allow Idle");
-    webhook.knows_pod(PLAIN, pod("p", &of_runner(), &json!({"work": ""})));
+    webhook.cache_pod(PLAIN, pod("p", &runner_ref(), &json!({"work": ""})));
     assert_eq!(webhook.evict(EVICTION).await.0, "Hold PodBusy");
 }
 
 #[tokio::test]
-async fn who_and_where_is_excluded_is_not_asked_by_rules_either() {
-    let busy = || pod("p", &of_runner(), &json!({"work": ""}));
-    let webhook = ruled_with("evictionHold: {ignoreEvictors: ['drain*']}", None, |_| {}).await;
-    webhook.knows_pod(PLAIN, busy());
+async fn ignored_evictors_and_excluded_namespaces_skip_rules() {
+    let busy = || pod("p", &runner_ref(), &json!({"work": ""}));
+    let webhook = webhook_with_rules_and("evictionHold: {ignoreEvictors: ['drain*']}", None, |_| {}).await;
+    webhook.cache_pod(PLAIN, busy());
     assert_eq!(webhook.evict(EVICTION).await.0, "Allow IgnoredEvictor");
-    let webhook = ruled_with("evictionHold: {excludedNamespaces: [default]}", None, |_| {}).await;
-    webhook.knows_pod(PLAIN, busy());
+    let webhook = webhook_with_rules_and("evictionHold: {excludedNamespaces: [default]}", None, |_| {}).await;
+    webhook.cache_pod(PLAIN, busy());
     assert_eq!(webhook.evict(EVICTION).await.0, "Allow ExcludedNamespace");
 }
 
 #[tokio::test]
-async fn what_is_not_seen_yet_is_let_through_with_a_word_and_what_one_rule_cannot_see_is_held_alone() {
+async fn unsynced_pods_fail_open_and_unsynced_inputs_hold_per_rule() {
     let blind = || Health::new("pods", Gauge::default());
     let seeing = || {
         let health = blind();
-        health.absent();
+        health.mark_absent();
         health
     };
     // The caches of the pods that rules select have not synced.
-    let webhook = ruled_with("evictionHold: {enabled: false}", None, |handlers| {
+    let webhook = webhook_with_rules_and("evictionHold: {enabled: false}", None, |handlers| {
         handlers.rule_health = RuleHealth { pods: vec![seeing(), blind()], inputs: vec![] };
     })
     .await;
-    webhook.knows_pod(PLAIN, pod("p", &of_runner(), &json!({"work": ""})));
+    webhook.cache_pod(PLAIN, pod("p", &runner_ref(), &json!({"work": ""})));
     let (counted, response) = webhook.evict(EVICTION).await;
     assert_eq!(counted, "Allow NotSynced");
     assert!(response["warnings"][0].is_string(), "{response}");
 
     // One rule's inputs have not synced.
-    let mut webhook = ruled_with("", None, |handlers| {
+    let mut webhook = webhook_with_rules_and("", None, |handlers| {
         let health = blind();
-        health.note("missing right", true);
+        health.report_error("missing right", true);
         handlers.rule_health =
             RuleHealth { pods: vec![seeing()], inputs: vec![vec![seeing(), health], vec![], vec![]] };
     })
     .await;
-    webhook.knows_idle(RUNNER);
+    webhook.cache_idle_pod(RUNNER);
     let (counted, response) = webhook.evict(EVICTION).await;
     assert_eq!(counted, "Hold PodStateUnknown");
     assert!(message(&response).contains("missing right"), "{response}");
     assert_eq!(webhook.recorded().len(), 1);
     BusyPodSink { index: webhook.handlers.index.clone(), rule: RUNNER }.replace(Vec::new());
-    webhook.knows_pod(PLAIN, pod("p", &of_runner(), &json!({"work": ""})));
+    webhook.cache_pod(PLAIN, pod("p", &runner_ref(), &json!({"work": ""})));
     assert_eq!(webhook.evict(EVICTION).await.0, "Hold PodBusy", "other rules are not affected");
 }
 
 #[tokio::test]
-async fn a_hold_ends_by_the_age_of_the_job_without_any_record() {
+async fn unrecorded_hold_expires_by_job_age() {
     let since = Clock::wall().checked_sub(SignedDuration::from_hours(7)).unwrap().to_string();
     let marks = json!({"work": "", "belay.dev/busy-since": since,
         "belay.dev/managed": format!("{{\"belay.dev/busy-since\":\"{since}\"}}")});
-    let webhook = ruled(None).await;
-    webhook.knows_pod(PLAIN, pod("p", &of_runner(), &marks));
+    let webhook = webhook_with_rules(None).await;
+    webhook.cache_pod(PLAIN, pod("p", &runner_ref(), &marks));
     assert_eq!(webhook.evict(EVICTION).await.0, "Allow DeadlinePassed");
 }

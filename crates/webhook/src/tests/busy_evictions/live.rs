@@ -4,7 +4,7 @@ use super::*;
 use belay_cluster::watch::discovery::Resources;
 
 #[tokio::test]
-async fn an_idle_pod_is_looked_at_once_more_before_it_goes() {
+async fn idle_pod_is_rechecked_live_before_eviction() {
     let owner = |status: Value| (OWNER, Reply::Json(runner("r-1", &status)));
     let online = || owner(json!({"phase": "Online"}));
     let none = || (LINKED, list(&[]));
@@ -13,8 +13,8 @@ async fn an_idle_pod_is_looked_at_once_more_before_it_goes() {
         "fieldsType": "FieldsV1", "fieldsV1": {"f:status": {"f:job": {}}}}]);
     let mut going = runner("r-1", &json!({"phase": "Online"}));
     going["metadata"]["deletionTimestamp"] = json!(ago(0));
-    let alive = |annotations: Value| (POD, Reply::Json(pod("p", &of_runner(), &annotations)));
-    let another = Reply::Json(pod("p-2", &of_runner(), &json!({"work": ""})));
+    let alive = |annotations: Value| (POD, Reply::Json(pod("p", &runner_ref(), &annotations)));
+    let another = Reply::Json(pod("p-2", &runner_ref(), &json!({"work": ""})));
     let failed = Reply::Status(500, "etcdserver: request timed out");
     let refused = Reply::Status(403, "pods is forbidden");
     let leads = || (SET, Reply::Json(set()));
@@ -54,8 +54,8 @@ async fn an_idle_pod_is_looked_at_once_more_before_it_goes() {
     ];
     for (name, rule, answers, expected) in table {
         let api = api(&answers).await;
-        let mut webhook = ruled(Some(&api)).await;
-        webhook.knows_idle(rule);
+        let mut webhook = webhook_with_rules(Some(&api)).await;
+        webhook.cache_idle_pod(rule);
         let (counted, response) = webhook.evict(EVICTION).await;
         assert_eq!(counted, expected, "{name}: {response}");
         let workload = match (rule, expected) {
@@ -74,22 +74,22 @@ async fn an_idle_pod_is_looked_at_once_more_before_it_goes() {
 }
 
 #[tokio::test]
-async fn why_a_pod_cannot_be_looked_at_is_told_to_who_evicts_it() {
+async fn denial_explains_why_live_read_failed() {
     let failing = (OWNER, Reply::Status(500, "etcdserver: request timed out"));
     let (failing, silent) =
-        (api(&[failing, (LINKED, list(&[]))]).await, api(&[(OWNER, Reply::Silence), (LINKED, list(&[]))]).await);
+        (api(&[failing, (LINKED, list(&[]))]).await, api(&[(OWNER, Reply::Hang), (LINKED, list(&[]))]).await);
     let kinds = [("ci.example", "Runner")];
     let impatient = LiveReader::new(silent.client.clone(), silent.resources(&kinds).await);
     let table = [
-        (ruled(Some(&failing)).await, "etcdserver: request timed out"),
-        (ruled(None).await, "no connection to an API server"),
+        (webhook_with_rules(Some(&failing)).await, "etcdserver: request timed out"),
+        (webhook_with_rules(None).await, "no connection to an API server"),
         (
-            ruled_with("", None, |handlers| handlers.live = Some(impatient)).await,
+            webhook_with_rules_and("", None, |handlers| handlers.live = Some(impatient)).await,
             "the API server did not respond in time",
         ),
     ];
     for (mut webhook, why) in table {
-        webhook.knows_idle(RUNNER);
+        webhook.cache_idle_pod(RUNNER);
         let (counted, response) = webhook.evict(EVICTION).await;
         assert_eq!(counted, "Hold PodStateUnknown", "{why}");
         assert!(message(&response).contains(why) && message(&response).contains("treated as busy"), "{response}");
@@ -98,7 +98,7 @@ async fn why_a_pod_cannot_be_looked_at_is_told_to_who_evicts_it() {
 }
 
 #[tokio::test]
-async fn just_what_a_rule_asks_is_read() {
+async fn only_the_inputs_of_the_rule_are_read() {
     let linked = || {
         (
             LINKED.to_owned(),
@@ -120,31 +120,31 @@ async fn just_what_a_rule_asks_is_read() {
     for (rule, expected) in table {
         let owner = (OWNER, Reply::Json(runner("r-1", &json!({"phase": "Online"}))));
         let api = api(&[owner, (LINKED, list(&[])), (SET, Reply::Json(set())), (POOL, Reply::Json(pool(false)))]).await;
-        let webhook = ruled(Some(&api)).await;
-        webhook.knows_idle(rule);
+        let webhook = webhook_with_rules(Some(&api)).await;
+        webhook.cache_idle_pod(rule);
         webhook.evict(EVICTION).await;
         let expected: Vec<_> = expected
             .into_iter()
             .map(|(what, query)| {
                 let query = query.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-                Asked { what, query, ..Asked::default() }
+                RecordedRequest { method_and_path: what, query, ..RecordedRequest::default() }
             })
             .collect();
-        let mut asked = api.asked();
+        let mut asked = api.take_requests();
         // Independent reads are concurrent, so their order varies.
-        asked.sort_by_key(|one| expected.iter().position(|other| other.what == one.what));
+        asked.sort_by_key(|one| expected.iter().position(|other| other.method_and_path == one.method_and_path));
         assert_eq!(asked, expected);
     }
 }
 
 #[tokio::test]
-async fn a_kind_that_is_not_served_is_an_owner_that_is_missing() {
+async fn unserved_owner_kind_is_treated_as_missing_owner() {
     let api = api(&[(LINKED, list(&[]))]).await;
-    let webhook = ruled_with("", Some(&api), |handlers| {
+    let webhook = webhook_with_rules_and("", Some(&api), |handlers| {
         handlers.live = Some(LiveReader::new(api.client.clone(), Resources::default()));
     })
     .await;
-    webhook.knows_idle(RUNNER);
+    webhook.cache_idle_pod(RUNNER);
     assert_eq!(webhook.evict(EVICTION).await.0, "Hold PodStateUnknown");
-    assert!(api.asked().iter().all(|asked| asked.what == LINKED));
+    assert!(api.take_requests().iter().all(|asked| asked.method_and_path == LINKED));
 }

@@ -3,7 +3,7 @@
 use super::*;
 
 /// Returns the pod of the recorded eviction as the API server stores it, modified by `change`.
-fn known(change: impl FnOnce(&mut Value)) -> Value {
+fn stored_pod(change: impl FnOnce(&mut Value)) -> Value {
     let set = controller("apps/v1", "ReplicaSet", "web-d7f965486", "r");
     let mut pod = pod("p", &set, &json!({}));
     pod["metadata"]["labels"] = json!({"pod-template-hash": "d7f965486", "rule": "plain"});
@@ -11,7 +11,7 @@ fn known(change: impl FnOnce(&mut Value)) -> Value {
     pod
 }
 
-fn unruled(pod: &mut Value) {
+fn without_rule(pod: &mut Value) {
     pod["metadata"]["labels"]["rule"] = json!("none");
 }
 
@@ -19,7 +19,7 @@ fn unowned(pod: &mut Value) {
     pod["metadata"]["ownerReferences"] = json!([]);
 }
 
-fn young(pod: &mut Value) {
+fn just_ready(pod: &mut Value) {
     pod["status"]["conditions"][0]["lastTransitionTime"] = json!(ago(0));
 }
 
@@ -33,9 +33,9 @@ fn waiting(pod: &mut Value) {
 }
 
 #[tokio::test]
-async fn a_pod_that_the_cache_has_not_seen_as_it_is_is_held_where_it_matters() {
+async fn protected_pod_is_held_if_cache_is_stale() {
     let both = |one: fn(&mut Value), other: fn(&mut Value)| {
-        known(|pod| {
+        stored_pod(|pod| {
             one(pod);
             other(pod);
         })
@@ -44,36 +44,46 @@ async fn a_pod_that_the_cache_has_not_seen_as_it_is_is_held_where_it_matters() {
     let failed = || vec![(POD, Reply::Status(500, "etcdserver: request timed out"))];
     // Columns: name, cached pod, API server replies, expected decision.
     for (name, cached, answers, expected) in [
-        ("uncached, selected by a rule", None, live(known(|_| {})), "Hold NotSeenYet"),
-        ("uncached, protected", None, live(known(unruled)), "Hold NotSeenYet"),
+        ("uncached, selected by a rule", None, live(stored_pod(|_| {})), "Hold NotSeenYet"),
+        ("uncached, protected", None, live(stored_pod(without_rule)), "Hold NotSeenYet"),
         ("uncached, not found", None, vec![], "Allow UnknownPod"),
         ("uncached, read fails", None, failed(), "Allow UnknownPod"),
-        ("uncached, pending", None, live(known(waiting)), "Allow UnknownPod"),
-        ("cached as pending, now running", Some(known(waiting)), live(known(unready)), "Hold NotSeenYet"),
-        ("still not ready", Some(both(unruled, unready)), live(both(unruled, unready)), "Allow NotReady"),
+        ("uncached, pending", None, live(stored_pod(waiting)), "Allow UnknownPod"),
+        ("cached as pending, now running", Some(stored_pod(waiting)), live(stored_pod(unready)), "Hold NotSeenYet"),
+        ("still not ready", Some(both(without_rule, unready)), live(both(without_rule, unready)), "Allow NotReady"),
         (
             "cached as not ready, now ready and protected",
-            Some(both(unruled, unready)),
-            live(known(unruled)),
+            Some(both(without_rule, unready)),
+            live(stored_pod(without_rule)),
             "Hold NotSeenYet",
         ),
         (
             "just ready, not in the rule's cache yet",
-            Some(both(unowned, young)),
-            live(both(unowned, young)),
+            Some(both(unowned, just_ready)),
+            live(both(unowned, just_ready)),
             "Hold NotSeenYet",
         ),
-        ("long ready, not in the rule's cache", Some(known(unowned)), live(known(unowned)), "Allow NotProtected"),
-        ("protected, cache is current", Some(known(unruled)), live(known(unruled)), "Hold AwaitingRestart"),
+        (
+            "long ready, not in the rule's cache",
+            Some(stored_pod(unowned)),
+            live(stored_pod(unowned)),
+            "Allow NotProtected",
+        ),
+        (
+            "protected, cache is current",
+            Some(stored_pod(without_rule)),
+            live(stored_pod(without_rule)),
+            "Hold AwaitingRestart",
+        ),
     ] {
         let api = api(&answers).await;
-        let webhook = ruled(Some(&api)).await;
-        webhook.fill();
+        let webhook = webhook_with_rules(Some(&api)).await;
+        webhook.cache_deployment();
         let mut sink = IndexSink(webhook.handlers.index.clone());
         let read = |pod: Value| project::pod(&serde_json::from_value::<PodSubset>(pod).unwrap(), false);
         match cached {
             Some(pod) => sink.apply(read(pod)),
-            None => sink.delete(read(known(|_| {}))),
+            None => sink.delete(read(stored_pod(|_| {}))),
         }
         let (counted, response) = webhook.evict(EVICTION).await;
         assert_eq!(counted, expected, "{name}: {response}");
@@ -81,15 +91,15 @@ async fn a_pod_that_the_cache_has_not_seen_as_it_is_is_held_where_it_matters() {
 }
 
 #[tokio::test]
-async fn a_victim_that_was_held_is_not_doubted_when_the_cache_takes_it_for_unready() {
-    let protected = known(unruled);
+async fn held_pod_cached_as_unready_is_not_rechecked() {
+    let protected = stored_pod(without_rule);
     let api = api(&[(POD, Reply::Json(protected))]).await;
-    let webhook = ruled(Some(&api)).await;
-    webhook.fill();
+    let webhook = webhook_with_rules(Some(&api)).await;
+    webhook.cache_deployment();
     let (counted, response) = webhook.evict(EVICTION).await;
     assert_eq!(counted, "Hold AwaitingRestart", "{response}");
-    let flapping = known(|pod| {
-        unruled(pod);
+    let flapping = stored_pod(|pod| {
+        without_rule(pod);
         unready(pod);
     });
     let flapping = project::pod(&serde_json::from_value::<PodSubset>(flapping).unwrap(), false);
@@ -99,7 +109,7 @@ async fn a_victim_that_was_held_is_not_doubted_when_the_cache_takes_it_for_unrea
 }
 
 #[tokio::test]
-async fn a_pod_that_is_not_ready_and_that_its_rule_lets_go_is_not_held_for_having_been_made_just_now() {
+async fn unready_pod_allowed_by_rule_is_not_held_as_stale() {
     let since = Clock::wall().checked_sub(SignedDuration::from_hours(7)).unwrap().to_string();
     let long = json!({"work": "", "belay.dev/busy-since": since,
         "belay.dev/managed": format!("{{\"belay.dev/busy-since\":\"{since}\"}}")});
@@ -108,16 +118,16 @@ async fn a_pod_that_is_not_ready_and_that_its_rule_lets_go_is_not_held_for_havin
         ("released by its hold", json!({"work": ""}), true),
         ("busy for longer than is allowed", long, false),
     ] {
-        let pod = known(|pod| {
+        let pod = stored_pod(|pod| {
             unready(pod);
             pod["metadata"]["annotations"] = annotations;
         });
         let api = api(&[(POD, Reply::Json(pod.clone()))]).await;
-        let webhook = ruled(Some(&api)).await;
-        webhook.fill();
-        webhook.knows_pod(PLAIN, pod);
+        let webhook = webhook_with_rules(Some(&api)).await;
+        webhook.cache_deployment();
+        webhook.cache_pod(PLAIN, pod);
         if released {
-            webhook.knows_hold(HoldReason::Busy, "Released");
+            webhook.cache_hold(HoldReason::Busy, "Released");
         }
         let (counted, response) = webhook.evict(EVICTION).await;
         assert_eq!(counted, "Allow NotReady", "{name}: {response}");
@@ -125,26 +135,26 @@ async fn a_pod_that_is_not_ready_and_that_its_rule_lets_go_is_not_held_for_havin
 }
 
 #[tokio::test]
-async fn a_pod_is_not_held_for_a_policy_that_ignores_who_evicts_it() {
-    let api = api(&[(POD, Reply::Json(known(unruled)))]).await;
-    let webhook = ruled(Some(&api)).await;
-    webhook.fill();
+async fn uncached_pod_is_not_held_if_policy_ignores_evictor() {
+    let api = api(&[(POD, Reply::Json(stored_pod(without_rule)))]).await;
+    let webhook = webhook_with_rules(Some(&api)).await;
+    webhook.cache_deployment();
     let mut sink = IndexSink(webhook.handlers.index.clone());
-    sink.delete(project::pod(&serde_json::from_value::<PodSubset>(known(unruled)).unwrap(), false));
+    sink.delete(project::pod(&serde_json::from_value::<PodSubset>(stored_pod(without_rule)).unwrap(), false));
     assert_eq!(webhook.evict(EVICTION).await.0, "Hold NotSeenYet");
     webhook.protect(&json!({"targetRef": {"name": "web"}, "ignoreEvictors": ["drain*"]}));
     assert_eq!(webhook.evict(EVICTION).await.0, "Allow UnknownPod");
 }
 
 #[tokio::test]
-async fn an_eviction_that_comes_before_the_caches_are_filled_waits_for_them() {
+async fn eviction_waits_for_caches_to_sync() {
     let pods = Health::new("pods", Gauge::default());
-    let webhook = ruled_with("", None, |handlers| handlers.health = vec![pods.clone()]).await;
-    webhook.fill();
+    let webhook = webhook_with_rules_and("", None, |handlers| handlers.health = vec![pods.clone()]).await;
+    webhook.cache_deployment();
     let filling = async {
         // Let the eviction start waiting first.
         tokio::task::yield_now().await;
-        pods.absent();
+        pods.mark_absent();
     };
     let ((counted, response), ()) = tokio::join!(webhook.evict(EVICTION), filling);
     assert_eq!(counted, "Hold AwaitingRestart", "{response}");

@@ -6,12 +6,12 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::task::JoinSet;
 
 /// Number of concurrent connections.
-const CROWD: usize = 1000;
+const CONNECTIONS: usize = 1000;
 
 /// Memory limit of the server process in MiB, which is 10% of the total size of the bodies sent to it. [`Options`] allows
 /// 32 MiB for large bodies, 32 MiB for small bodies and 30 MiB for connections. The rest is for memory that the allocator
 /// retains, which varies by as much again between runs.
-const MOST: f64 = 300.0;
+const MAX_MEMORY_MIB: f64 = 300.0;
 
 const TEST: &str = "tests::server::attack::a_thousand_connections_are_served_in_bounded_memory";
 
@@ -21,17 +21,17 @@ async fn a_thousand_connections_are_served_in_bounded_memory() {
         return child::serve(start_webhook(quick()).await).await;
     }
     let server = Child::start(TEST, "").await;
-    is_held(&mut server.client().await).await;
+    assert_held(&mut server.client().await).await;
     let before = server.mebibytes("VmRSS:");
 
     // All connections are open at the same time, and each is served.
     let mut clients = JoinSet::new();
-    for _ in 0..CROWD {
+    for _ in 0..CONNECTIONS {
         let (address, connector) = (server.address, server.connector.clone());
         clients.spawn(async move { client_over(connect(address, &connector).await.unwrap(), "http/1.1").await });
     }
     let mut clients = clients.join_all().await;
-    futures::future::join_all(clients.iter_mut().map(is_held)).await;
+    futures::future::join_all(clients.iter_mut().map(assert_held)).await;
     let open = server.mebibytes("VmHWM:");
 
     // On each connection, send a maximum-size body except for its last byte: first with a length, then chunked.
@@ -43,7 +43,7 @@ async fn a_thousand_connections_are_served_in_bounded_memory() {
     ] {
         let head = format!("POST {} HTTP/1.1\r\nhost: w\r\n{head}", webhook::EVICTION_PATH);
         let mut crowd = JoinSet::new();
-        for _ in 0..CROWD {
+        for _ in 0..CONNECTIONS {
             let (address, connector, head) = (server.address, server.connector.clone(), head.clone());
             crowd.spawn(async move {
                 let Ok(mut stream) = connect(address, &connector).await else { return };
@@ -58,10 +58,12 @@ async fn a_thousand_connections_are_served_in_bounded_memory() {
         tokio::time::sleep(Duration::from_secs(2)).await;
         crowd.shutdown().await;
         println!("bodies {name}: at most {:.0} MiB so far", server.mebibytes("VmHWM:"));
-        is_held(&mut server.client().await).await;
+        assert_held(&mut server.client().await).await;
     }
     let most = server.mebibytes("VmHWM:");
-    println!("{before:.0} MiB before, at most {open:.0} MiB with {CROWD} connections, {most:.0} MiB with large bodies");
-    assert!(most <= MOST, "{most} MiB");
+    println!(
+        "{before:.0} MiB before, at most {open:.0} MiB with {CONNECTIONS} connections, {most:.0} MiB with large bodies"
+    );
+    assert!(most <= MAX_MEMORY_MIB, "{most} MiB");
     server.end().await;
 }

@@ -46,13 +46,13 @@ fn long_header(length: usize) -> Vec<u8> {
 }
 
 /// A frame received from the server.
-struct Seen {
+struct ReceivedFrame {
     kind: u8,
     stream: u32,
     payload: Vec<u8>,
 }
 
-impl Seen {
+impl ReceivedFrame {
     /// Returns the error code of a RST_STREAM frame.
     fn code(&self) -> u32 {
         u32::from_be_bytes(self.payload[..4].try_into().unwrap())
@@ -60,7 +60,11 @@ impl Seen {
 }
 
 /// Sends the preface and these bytes. Reads frames until the server closes the connection or `enough` returns true.
-async fn talk(server: &Running, said: Vec<u8>, enough: impl Fn(&[Seen]) -> bool) -> Vec<Seen> {
+async fn exchange_frames(
+    server: &Running,
+    said: Vec<u8>,
+    enough: impl Fn(&[ReceivedFrame]) -> bool,
+) -> Vec<ReceivedFrame> {
     let stream = server.tls("h2").await.unwrap();
     let (mut read, mut write) = tokio::io::split(stream);
     let saying = tokio::spawn(async move {
@@ -80,7 +84,7 @@ async fn talk(server: &Running, said: Vec<u8>, enough: impl Fn(&[Seen]) -> bool)
             if read.read_exact(&mut payload).await.is_err() {
                 break;
             }
-            seen.push(Seen {
+            seen.push(ReceivedFrame {
                 kind: head[3],
                 stream: u32::from_be_bytes([head[5], head[6], head[7], head[8]]),
                 payload,
@@ -98,7 +102,7 @@ fn streams(count: u32) -> impl Iterator<Item = u32> {
 }
 
 #[tokio::test]
-async fn streams_that_are_opened_and_reset_without_end_end_the_connection() {
+async fn rapid_reset_closes_the_connection() {
     let server = start_webhook(quick()).await;
     let cancel = 8_u32.to_be_bytes();
     let said = streams(20_000)
@@ -106,32 +110,33 @@ async fn streams_that_are_opened_and_reset_without_end_end_the_connection() {
             [frame(HEADERS, END_HEADERS, stream, &head()), frame(RST_STREAM, 0, stream, &cancel)].concat()
         })
         .collect();
-    let seen = talk(&server, said, |_| false).await;
+    let seen = exchange_frames(&server, said, |_| false).await;
     assert!(seen.iter().any(|seen| seen.kind == GOAWAY), "no GOAWAY was sent");
     eventually("the connection is gone", || server.telemetry.open_connections() == 0).await;
-    is_held(&mut server.http2().await).await;
+    assert_held(&mut server.http2().await).await;
 }
 
 #[tokio::test]
-async fn streams_beyond_the_limit_are_refused_while_the_others_live() {
+async fn only_streams_beyond_the_limit_are_refused() {
     let server = start_webhook(Options { request_timeout: Duration::from_secs(2), ..quick() }).await;
     // Each waits for its body.
     let said = streams(400).flat_map(|stream| frame(HEADERS, END_HEADERS, stream, &head())).collect();
-    let refused = |seen: &Seen| seen.kind == RST_STREAM && seen.code() == REFUSED_STREAM;
+    let refused = |seen: &ReceivedFrame| seen.kind == RST_STREAM && seen.code() == REFUSED_STREAM;
     let (mut answered, mut turned_away) = (0, 0);
-    for seen in
-        talk(&server, said, |seen| seen.iter().filter(|seen| seen.kind == HEADERS || refused(seen)).count() == 400)
-            .await
+    for seen in exchange_frames(&server, said, |seen| {
+        seen.iter().filter(|seen| seen.kind == HEADERS || refused(seen)).count() == 400
+    })
+    .await
     {
         answered += usize::from(seen.kind == HEADERS);
         turned_away += usize::from(refused(&seen));
     }
     assert_eq!((answered, turned_away), (200, 200), "as many as hyper's default allows, each answered 408");
-    is_held(&mut server.http2().await).await;
+    assert_held(&mut server.http2().await).await;
 }
 
 #[tokio::test]
-async fn a_head_without_end_or_measure_ends_its_stream_or_the_connection() {
+async fn oversized_headers_close_the_stream_or_connection() {
     let server = start_webhook(quick()).await;
     let piece = long_header(16_000);
     let mut endless = frame(HEADERS, 0, 1, &head());
@@ -139,7 +144,7 @@ async fn a_head_without_end_or_measure_ends_its_stream_or_the_connection() {
     let mut empty = frame(HEADERS, 0, 1, &head());
     empty.extend((0..100_000).flat_map(|_| frame(CONTINUATION, 0, 1, &[])));
     for (name, said) in [("of large pieces", endless), ("of empty pieces", empty)] {
-        let seen = talk(&server, said, |_| false).await;
+        let seen = exchange_frames(&server, said, |_| false).await;
         assert!(seen.iter().all(|seen| seen.kind != HEADERS), "a head {name} was answered");
         eventually("the connection is gone", || server.telemetry.open_connections() == 0).await;
     }
@@ -148,15 +153,15 @@ async fn a_head_without_end_or_measure_ends_its_stream_or_the_connection() {
     let mut long = frame(HEADERS, END_STREAM, 1, &head());
     long.extend((0..2).flat_map(|_| frame(CONTINUATION, 0, 1, &piece)));
     long.extend(frame(CONTINUATION, END_HEADERS, 1, &piece));
-    let seen = talk(&server, long, |seen| seen.iter().any(|seen| seen.stream == 1)).await;
+    let seen = exchange_frames(&server, long, |seen| seen.iter().any(|seen| seen.stream == 1)).await;
     let answer = seen.iter().find(|seen| seen.stream == 1 && seen.kind == HEADERS).expect("no answer");
     // `:status: 431` is not in the static table, so it is a literal with the name at index 8.
     assert!(answer.payload.windows(3).any(|text| text == b"431") || answer.payload.len() > 4, "{:?}", answer.payload);
-    is_held(&mut server.http2().await).await;
+    assert_held(&mut server.http2().await).await;
 }
 
 #[tokio::test]
-async fn frames_that_make_no_sense_end_the_connection() {
+async fn invalid_frames_close_the_connection() {
     let server = start_webhook(quick()).await;
     let table = [
         ("noise", (0..5_000_u32).map(|at| (at.wrapping_mul(2_654_435_761) >> 24) as u8).collect()),
@@ -170,14 +175,14 @@ async fn frames_that_make_no_sense_end_the_connection() {
         ("a short ping", frame(PING, 0, 0, b"x")),
     ];
     for (name, said) in table {
-        talk(&server, said, |_| false).await;
+        exchange_frames(&server, said, |_| false).await;
         eventually(&format!("{name} ends it"), || server.telemetry.open_connections() == 0).await;
     }
-    is_held(&mut server.http2().await).await;
+    assert_held(&mut server.http2().await).await;
 }
 
 #[tokio::test]
-async fn what_has_to_be_acknowledged_without_end_and_is_never_read_ends_the_connection() {
+async fn ping_or_settings_flood_closes_the_connection() {
     let limit = Duration::from_millis(500);
     let server = start_webhook(Options { stall_timeout: limit, ..quick() }).await;
     for kind in [frame(PING, 0, 0, b"belaybel"), frame(SETTINGS, 0, 0, &[])] {
@@ -188,5 +193,5 @@ async fn what_has_to_be_acknowledged_without_end_and_is_never_read_ends_the_conn
         tokio::time::timeout(PATIENCE, flood).await.expect("the server never closed the connection");
         eventually("the connection is gone", || server.telemetry.open_connections() == 0).await;
     }
-    is_held(&mut server.http2().await).await;
+    assert_held(&mut server.http2().await).await;
 }

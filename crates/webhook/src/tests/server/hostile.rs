@@ -10,21 +10,21 @@ use tokio::task::JoinSet;
 const PATHS: [&str; 5] = [EVICTION_PATH, CANARY_PATH, PODS_PATH, BUSY_PATH, BINDINGS_PATH];
 
 /// Maximum size of a response to an invalid request. The server must not echo untrusted input in full.
-const FEW_WORDS: usize = 512;
+const MAX_RESPONSE_BYTES: usize = 512;
 
 /// A nesting depth that would overflow the stack of a recursive parser.
-const DEEP: usize = 100_000;
+const NESTING_DEPTH: usize = 100_000;
 
 fn nested() -> String {
-    format!("{}{}", "[".repeat(DEEP), "]".repeat(DEEP))
+    format!("{}{}", "[".repeat(NESTING_DEPTH), "]".repeat(NESTING_DEPTH))
 }
 
 fn nested_maps() -> String {
-    format!("{}1{}", r#"{"a":"#.repeat(DEEP), "}".repeat(DEEP))
+    format!("{}1{}", r#"{"a":"#.repeat(NESTING_DEPTH), "}".repeat(NESTING_DEPTH))
 }
 
 #[tokio::test]
-async fn what_is_no_review_is_refused_in_few_words_and_the_next_good_call_is_served() {
+async fn invalid_review_gets_short_400_and_server_recovers() {
     let server = start_webhook(quick()).await;
     let cut = |eighth: usize| EVICTION.as_bytes()[..EVICTION.len() * eighth / 8].to_vec();
     let noise: Vec<u8> = (0..10_000_u32).map(|at| (at.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
@@ -55,15 +55,15 @@ async fn what_is_no_review_is_refused_in_few_words_and_the_next_good_call_is_ser
             for (name, body) in &table {
                 let got = client.post(path, body.clone()).await.unwrap();
                 assert_eq!(got.status, StatusCode::BAD_REQUEST, "{path}: {name}");
-                assert!(got.text.len() <= FEW_WORDS, "{path}: {name}: {} bytes", got.text.len());
+                assert!(got.text.len() <= MAX_RESPONSE_BYTES, "{path}: {name}: {} bytes", got.text.len());
             }
         }
-        is_held(&mut client).await;
+        assert_held(&mut client).await;
     }
 }
 
 #[tokio::test]
-async fn reviews_with_things_in_them_that_nobody_reads_are_answered_as_without_them() {
+async fn unknown_fields_do_not_affect_the_response() {
     let server = start_webhook(quick()).await;
     let held = |more: &str| EVICTION.replacen(r#""uid":"#, &format!(r#"{more},"uid":"#), 1);
     // The first `uid` in the review is the request's.
@@ -91,7 +91,7 @@ async fn reviews_with_things_in_them_that_nobody_reads_are_answered_as_without_t
 }
 
 #[tokio::test]
-async fn objects_that_cannot_be_read_are_let_through_untouched() {
+async fn unparsable_objects_are_allowed_unchanged() {
     let server = start_webhook(quick()).await;
     let huge = "x".repeat(1 << 20);
     let table = [
@@ -114,15 +114,18 @@ async fn objects_that_cannot_be_read_are_let_through_untouched() {
                 let response = &answer["response"];
                 assert_eq!((got.status, &response["uid"]), (StatusCode::OK, &"u".into()), "{path}: {name}");
                 assert_eq!(response["allowed"], true, "{path}: {name}: {answer}");
-                assert!(response["patch"].is_null() && got.text.len() <= FEW_WORDS, "{path}: {name}: {answer}");
+                assert!(
+                    response["patch"].is_null() && got.text.len() <= MAX_RESPONSE_BYTES,
+                    "{path}: {name}: {answer}"
+                );
             }
         }
-        is_held(&mut client).await;
+        assert_held(&mut client).await;
     }
 }
 
 #[tokio::test]
-async fn a_review_of_three_mebibytes_is_answered_and_one_byte_more_is_not() {
+async fn body_limit_is_exactly_three_mebibytes() {
     let server = start_webhook(quick()).await;
     let limit = Options::default().body_limit;
     let padded = |size: usize| EVICTION.to_owned() + &" ".repeat(size - EVICTION.len());
@@ -131,12 +134,12 @@ async fn a_review_of_three_mebibytes_is_answered_and_one_byte_more_is_not() {
         assert!(got.status == StatusCode::OK && got.text.contains("429"), "{got:?}");
         let got = client.post(EVICTION_PATH, padded(limit + 1)).await.unwrap();
         assert_eq!(got.status, StatusCode::PAYLOAD_TOO_LARGE);
-        is_held(&mut client).await;
+        assert_held(&mut client).await;
     }
 }
 
 /// Sends raw bytes on a new connection. Returns the response's status line, or an empty string if there is no response.
-async fn say(server: &Running, said: &[u8]) -> String {
+async fn send_raw(server: &Running, said: &[u8]) -> String {
     let mut stream = server.tls("http/1.1").await.unwrap();
     let talk = async {
         // The server may close the connection before it has read everything.
@@ -157,7 +160,7 @@ async fn say(server: &Running, said: &[u8]) -> String {
 }
 
 #[tokio::test]
-async fn heads_that_are_wrong_are_answered_or_closed() {
+async fn invalid_request_heads_are_rejected() {
     let server = start_webhook(Options { request_timeout: Duration::from_secs(1), ..quick() }).await;
     let head = |line: &str, more: &str| format!("{line}\r\nhost: w\r\ncontent-type: application/json\r\n{more}\r\n");
     let post = |more: &str| head(&format!("POST {EVICTION_PATH} HTTP/1.1"), more);
@@ -181,7 +184,7 @@ async fn heads_that_are_wrong_are_answered_or_closed() {
     // The two requests that get 408 never send their bodies.
     let mut wrong = Vec::new();
     for (name, said, expected) in table {
-        let answer = say(&server, said.as_bytes()).await;
+        let answer = send_raw(&server, said.as_bytes()).await;
         if !answer.starts_with(&format!("HTTP/1.1 {expected} ")) {
             wrong.push(format!("{name}: {answer:?} and not {expected}"));
         }
@@ -193,14 +196,14 @@ async fn heads_that_are_wrong_are_answered_or_closed() {
         b"\r\n\r\n\r\n\r\n garbage\r\n\r\n",
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
     ] {
-        let answer = say(&server, noise).await;
+        let answer = send_raw(&server, noise).await;
         assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 400 "), "{answer:?}");
     }
-    is_held(&mut server.http1().await).await;
+    assert_held(&mut server.http1().await).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_crowd_that_sends_a_byte_now_and_then_is_closed_and_holds_nobody_up() {
+async fn slow_clients_are_closed_and_do_not_block_others() {
     /// Number of slow clients of each kind.
     const CROWD: usize = 60;
     let limit = Duration::from_millis(500);
@@ -216,12 +219,12 @@ async fn a_crowd_that_sends_a_byte_now_and_then_is_closed_and_holds_nobody_up() 
         crowd.spawn(drip(server.tls("http/1.1").await.unwrap(), body.clone().into_bytes()));
     }
     // Other clients are served while the slow clients are connected.
-    is_held(&mut server.http1().await).await;
+    assert_held(&mut server.http1().await).await;
     let all = async { while crowd.join_next().await.is_some() {} };
     tokio::time::timeout(PATIENCE, all).await.expect("some are never closed");
     eventually("all are gone", || server.telemetry.open_connections() <= 1).await;
     assert_eq!(server.telemetry.unserved_count("SlowBody"), CROWD as u64);
-    is_held(&mut server.http2().await).await;
+    assert_held(&mut server.http2().await).await;
 }
 
 /// Sends `beginning`, and then one byte every 50 ms until the peer closes the connection.
@@ -242,7 +245,7 @@ async fn drip(stream: impl tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin,
 }
 
 #[tokio::test]
-async fn a_client_that_never_reads_its_answers_is_closed() {
+async fn client_that_never_reads_is_closed() {
     let limit = Duration::from_millis(500);
     let server = start_webhook(Options { stall_timeout: limit, ..quick() }).await;
     // Use a small receive buffer, so that unread responses fill it quickly.
@@ -259,20 +262,20 @@ async fn a_client_that_never_reads_its_answers_is_closed() {
     let flood = async { while stream.write_all(request.as_bytes()).await.is_ok() {} };
     tokio::time::timeout(3 * PATIENCE, flood).await.expect("the server never closed the connection");
     eventually("the connection is gone", || server.telemetry.open_connections() == 0).await;
-    is_held(&mut server.http1().await).await;
+    assert_held(&mut server.http1().await).await;
 }
 
 #[tokio::test]
-async fn a_crowd_that_takes_all_connections_and_does_nothing_keeps_nobody_out() {
+async fn idle_connections_at_the_limit_do_not_block_new_clients() {
     /// The connection limit. The test opens twice as many idle connections.
     const MOST: usize = 20;
     /// Longer than a normal client takes between its handshake and its request, even on a busy machine.
     const SPARE_AFTER: Duration = Duration::from_millis(500);
-    let options = Options { max_connections: MOST, spare_after: SPARE_AFTER, ..quick() };
+    let options = Options { max_connections: MOST, reclaim_idle_after: SPARE_AFTER, ..quick() };
     let server = start_webhook(options).await;
     let [mut first, mut second] = server.clients().await;
-    is_held(&mut first).await;
-    is_held(&mut second).await;
+    assert_held(&mut first).await;
+    assert_held(&mut second).await;
     // Mix connections that stall in the handshake with connections that stall in the request head.
     let mut crowd = Vec::new();
     for number in 0..2 * MOST {
@@ -284,10 +287,10 @@ async fn a_crowd_that_takes_all_connections_and_does_nothing_keeps_nobody_out() 
             crowd.push(tokio::spawn(drip(stream, b"POST /x HTTP/1.1\r\n".to_vec())));
         }
     }
-    is_held(&mut server.http1().await).await;
-    is_held(&mut server.http2().await).await;
+    assert_held(&mut server.http1().await).await;
+    assert_held(&mut server.http2().await).await;
     // Connections that have served a request are closed last.
     assert!(first.is_usable().await && second.is_usable().await);
-    is_held(&mut first).await;
-    is_held(&mut second).await;
+    assert_held(&mut first).await;
+    assert_held(&mut second).await;
 }

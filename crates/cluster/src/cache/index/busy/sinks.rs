@@ -3,7 +3,7 @@
 use belay_decide::busy::{BusyPod, Fields, Owner, Rule};
 use belay_decide::view::GroupKind;
 
-use super::Linked;
+use super::LinkedPod;
 use crate::cache::index::{Index, PodKey};
 use crate::project::busy::OwnerFields;
 use crate::watch::Sink;
@@ -109,10 +109,10 @@ impl LinkedSink {
     }
 }
 
-impl Sink<Linked> for LinkedSink {
-    fn replace(&mut self, objects: Vec<Linked>) {
+impl Sink<LinkedPod> for LinkedSink {
+    fn replace(&mut self, objects: Vec<LinkedPod>) {
         self.index.change(|state, touched| {
-            let known: Vec<Linked> = state
+            let known: Vec<LinkedPod> = state
                 .busy
                 .linked
                 .get(&self.label)
@@ -130,11 +130,11 @@ impl Sink<Linked> for LinkedSink {
         });
     }
 
-    fn apply(&mut self, object: Linked) {
+    fn apply(&mut self, object: LinkedPod) {
         self.index.change(|state, touched| state.busy.put_linked(&self.label, object, touched));
     }
 
-    fn delete(&mut self, object: Linked) {
+    fn delete(&mut self, object: LinkedPod) {
         self.index.change(|state, touched| state.busy.take_linked(&self.label, &object, touched));
     }
 }

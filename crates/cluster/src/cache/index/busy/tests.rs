@@ -64,7 +64,7 @@ struct Cluster {
 
 /// The result of a pod query, as strings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Answer {
+struct QueryResult {
     /// Rule and UID of the pod that it governs.
     governed: Option<String>,
     /// UID of the owner. `None` if the owner is missing or the rule reads no owner.
@@ -77,7 +77,7 @@ struct Answer {
 
 impl Cluster {
     fn new() -> Self {
-        let (index, dirty) = Index::following(testing::rules(RULES).0);
+        let (index, dirty) = Index::with_dirty_tracking(testing::rules(RULES).0);
         Self { index, dirty }
     }
 
@@ -102,20 +102,20 @@ impl Cluster {
         self.dirty.take_pods().iter().map(ToString::to_string).collect()
     }
 
-    fn ask(&self, namespace: &str, name: &str) -> Answer {
-        self.index.busy(&PodKey::new(namespace, name), |BusyFacts { governed, living, holds }| {
+    fn query(&self, namespace: &str, name: &str) -> QueryResult {
+        self.index.busy(&PodKey::new(namespace, name), |BusyFacts { governed, active_uid: living, holds }| {
             let owner = |seen: &StateInputs<'_>| match seen.owner {
                 OwnerLookup::Owner(owner) => Some(owner.uid.to_string()),
-                OwnerLookup::NotAsked | OwnerLookup::Missing => None,
+                OwnerLookup::NotConfigured | OwnerLookup::Missing => None,
             };
-            Answer {
-                owner: governed.as_ref().and_then(|governed| owner(&governed.seen)),
+            QueryResult {
+                owner: governed.as_ref().and_then(|governed| owner(&governed.inputs)),
                 linked: governed
                     .iter()
-                    .flat_map(|governed| &governed.seen.linked)
+                    .flat_map(|governed| &governed.inputs.linked)
                     .map(|one| one["is"].to_string())
                     .collect(),
-                governed: governed.map(|one| format!("{} {}", one.rule.spec.name, one.seen.pod.uid)),
+                governed: governed.map(|one| format!("{} {}", one.rule.spec.name, one.inputs.pod.uid)),
                 living: living.map(str::to_owned),
                 holds: holds.iter().map(|hold| hold.name.clone()).collect(),
             }
@@ -167,8 +167,8 @@ fn owner(namespace: &str, name: &str, uid: &str) -> Owner {
 }
 
 /// Returns a pod in `ci` that is linked to the pod `to`.
-fn linked(name: &str, to: &str, second: i64) -> Linked {
-    Linked {
+fn linked(name: &str, to: &str, second: i64) -> LinkedPod {
+    LinkedPod {
         namespace: "ci".into(),
         name: name.into(),
         to: to.into(),
@@ -218,6 +218,6 @@ fn view(name: &str, has_busy_hints: bool) -> PodView {
     }
 }
 
-fn words<const N: usize>(words: [&str; N]) -> BTreeSet<String> {
+fn quoted<const N: usize>(words: [&str; N]) -> BTreeSet<String> {
     words.map(|word| format!("{word:?}")).into()
 }

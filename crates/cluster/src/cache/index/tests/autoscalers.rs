@@ -11,19 +11,19 @@ fn key(name: &str) -> WorkloadKey {
 }
 
 /// The workload has no handover in progress.
-const AT_REST: &str = "";
+const NO_HANDOVER: &str = "";
 
 /// The workload has a handover in progress and no autoscaler.
-const ITSELF: &str = "itself";
+const NO_AUTOSCALER: &str = "itself";
 
 /// Returns the name of the autoscaler that governs a workload, or one of the constants above.
 fn governing(index: &Index, name: &str) -> String {
-    let asked = index.workload(&key(name), &DefaultPolicy::default(), |workload, _, holds| {
+    let asked = index.with_workload(&key(name), &DefaultPolicy::default(), |workload, _, holds| {
         assert!(holds.is_empty());
         let autoscaler = workload.and_then(|workload| workload.autoscaler);
-        autoscaler.map_or(ITSELF, |autoscaler| &autoscaler.object.name).to_owned()
+        autoscaler.map_or(NO_AUTOSCALER, |autoscaler| &autoscaler.object.name).to_owned()
     });
-    asked.unwrap_or_else(|| AT_REST.to_owned())
+    asked.unwrap_or_else(|| NO_HANDOVER.to_owned())
 }
 
 fn sink(index: &Index, scaler_kind: ScalerKind) -> AutoscalerSink {
@@ -31,7 +31,7 @@ fn sink(index: &Index, scaler_kind: ScalerKind) -> AutoscalerSink {
 }
 
 #[test]
-fn one_of_several_governs_whatever_order_they_come_in() {
+fn governing_autoscaler_is_independent_of_event_order() {
     // In order of precedence.
     let all = [
         autoscaler(HorizontalPodAutoscaler, "y", Some("web"), true),
@@ -53,30 +53,30 @@ fn one_of_several_governs_whatever_order_they_come_in() {
             assert_eq!(governing(&index, "web"), one.name.to_string(), "{turned}");
             take(&index, Object::Autoscaler(one.clone()));
         }
-        assert_eq!(governing(&index, "web"), ITSELF, "{turned}");
+        assert_eq!(governing(&index, "web"), NO_AUTOSCALER, "{turned}");
     }
 }
 
 #[test]
-fn a_surge_that_outlived_its_deployment_is_looked_at() {
-    let (index, dirty) = Index::following(Vec::new());
+fn surge_that_outlives_deployment_is_enqueued() {
+    let (index, dirty) = Index::with_dirty_tracking(Vec::new());
     put(&index, Object::Deployment(deployment("web", 0, false)));
     for (name, target) in [("h", "web"), ("elsewhere", "")] {
         put(&index, Object::Autoscaler(autoscaler(HorizontalPodAutoscaler, name, Some(target), true)));
     }
     put(&index, Object::Autoscaler(autoscaler(HorizontalPodAutoscaler, "i", Some("never"), false)));
-    let left = |name: &str| index.leftover(&key(name)).map(|autoscaler| autoscaler.object.name);
+    let left = |name: &str| index.orphaned_autoscaler(&key(name)).map(|autoscaler| autoscaler.object.name);
     assert_eq!((left("web"), left(""), left("never")), (None, Some("elsewhere".into()), None));
     dirty.take_workloads();
     take(&index, Object::Deployment(deployment("web", 0, false)));
     assert_eq!(dirty.take_workloads(), BTreeSet::from([key("web")]));
     assert_eq!(left("web"), Some("h".into()));
-    assert_eq!(governing(&index, "web"), ITSELF, "the workload is still tracked");
+    assert_eq!(governing(&index, "web"), NO_AUTOSCALER, "the workload is still tracked");
 }
 
 #[test]
-fn a_workload_with_a_surge_and_no_hold_is_looked_at_until_it_is_put_back() {
-    let (index, dirty) = Index::following(Vec::new());
+fn surge_without_hold_is_tracked_until_reverted() {
+    let (index, dirty) = Index::with_dirty_tracking(Vec::new());
     for name in ["web", "shop", "idle"] {
         put(&index, Object::Deployment(deployment(name, 0, name == "web")));
     }
@@ -86,19 +86,19 @@ fn a_workload_with_a_surge_and_no_hold_is_looked_at_until_it_is_put_back() {
     index.enqueue_workloads_with_holds();
     assert_eq!(dirty.take_workloads(), BTreeSet::from([key("web"), key("shop")]));
     assert_eq!(governing(&index, "shop"), "h");
-    assert_eq!(governing(&index, "idle"), AT_REST, "no handover is in progress");
+    assert_eq!(governing(&index, "idle"), NO_HANDOVER, "no handover is in progress");
 
     put(&index, Object::Deployment(deployment("web", 0, false)));
     put(&index, Object::Autoscaler(autoscaler(HorizontalPodAutoscaler, "h", Some("shop"), false)));
     assert_eq!(dirty.take_workloads(), BTreeSet::from([key("web"), key("shop")]), "changed workloads are enqueued");
-    assert_eq!((governing(&index, "web"), governing(&index, "shop")), (AT_REST.into(), AT_REST.into()));
+    assert_eq!((governing(&index, "web"), governing(&index, "shop")), (NO_HANDOVER.into(), NO_HANDOVER.into()));
     index.enqueue_workloads_with_holds();
     assert_eq!(dirty.take_workloads(), BTreeSet::new());
 }
 
 #[test]
-fn a_change_concerns_the_workload_and_a_new_version_only_one_that_is_being_handed_over() {
-    let (index, dirty) = Index::following(Vec::new());
+fn new_resource_version_enqueues_workload_only_during_handover() {
+    let (index, dirty) = Index::with_dirty_tracking(Vec::new());
     put(&index, Object::Deployment(deployment("web", 0, false)));
     let versioned = |version: &str, surged: bool| {
         let mut one = autoscaler(HorizontalPodAutoscaler, "h", Some("web"), surged);
@@ -118,12 +118,12 @@ fn a_change_concerns_the_workload_and_a_new_version_only_one_that_is_being_hande
     let mut other = versioned("5", true);
     other.view.as_mut().unwrap().target = "shop".into();
     assert_eq!(touched(other), (2, 1), "the old target and the new target");
-    assert_eq!(governing(&index, "web"), AT_REST);
-    assert_eq!(governing(&index, "shop"), ITSELF, "a surge is tracked even if the Deployment does not exist");
+    assert_eq!(governing(&index, "web"), NO_HANDOVER);
+    assert_eq!(governing(&index, "shop"), NO_AUTOSCALER, "a surge is tracked even if the Deployment does not exist");
 }
 
 #[test]
-fn a_new_list_of_one_kind_leaves_the_other_alone() {
+fn relist_of_one_kind_keeps_other_kind() {
     let index = Index::default();
     put(&index, Object::Deployment(deployment("web", 0, true)));
     let of = |scaler_kind: ScalerKind, name: &str| autoscaler(scaler_kind, name, Some("web"), false);
@@ -138,33 +138,34 @@ fn a_new_list_of_one_kind_leaves_the_other_alone() {
     assert_eq!(governing(&index, "web"), "b");
     // A previously listed autoscaler no longer targets a Deployment.
     sink(&index, HorizontalPodAutoscaler).replace(vec![autoscaler(HorizontalPodAutoscaler, "b", None, false)]);
-    assert_eq!(governing(&index, "web"), ITSELF);
+    assert_eq!(governing(&index, "web"), NO_AUTOSCALER);
 }
 
 #[test]
-fn a_new_list_of_deployments_keeps_the_surges_of_autoscalers_in_view() {
+fn deployment_relist_keeps_autoscaler_surges() {
     let index = Index::default();
     put(&index, Object::Deployment(deployment("web", 0, true)));
     put(&index, Object::Autoscaler(autoscaler(ScaledObject, "s", Some("shop"), true)));
     IndexSink(index.clone()).replace(vec![deployment("shop", 0, false), deployment("web", 1, false)]);
-    assert_eq!(governing(&index, "web"), AT_REST);
+    assert_eq!(governing(&index, "web"), NO_HANDOVER);
     assert_eq!(governing(&index, "shop"), "s");
 }
 
 #[test]
-fn a_policy_is_told_which_autoscaler_governs_each_of_its_deployments() {
+fn policy_state_includes_each_deployments_autoscaler() {
     let index = Index::default();
     put(&index, Object::Deployment(deployment("x", 0, false)));
     put(&index, Object::Policy(policy("x")));
     let governors = || {
         let of_policy = |state: &PolicyState<'_>| {
-            let scaler_kind = |selected: &Selected<'_>| selected.autoscaler.map(|autoscaler| autoscaler.scaler_kind);
+            let scaler_kind =
+                |selected: &SelectedWorkload<'_>| selected.autoscaler.map(|autoscaler| autoscaler.scaler_kind);
             state.deployments.iter().map(scaler_kind).collect::<Vec<_>>()
         };
-        index.policies("n", &DefaultPolicy::default(), of_policy)
+        index.map_policies("n", &DefaultPolicy::default(), of_policy)
     };
     assert_eq!(governors(), [[None]]);
-    for scaler_kind in GOVERNORS {
+    for scaler_kind in SCALER_KINDS {
         put(&index, Object::Autoscaler(autoscaler(scaler_kind, "x", Some("x"), false)));
         assert_eq!(governors(), [[Some(scaler_kind)]]);
     }

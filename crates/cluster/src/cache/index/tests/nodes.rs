@@ -15,19 +15,19 @@ fn later(seconds: i64) -> Timestamp {
 }
 
 /// Returns a node with this taint, observed `seconds` after the start.
-fn tainted(name: &str, taint: &str, seconds: i64) -> SeenNode {
+fn tainted(name: &str, taint: &str, seconds: i64) -> ObservedNode {
     let mut node = node(name, false);
     node.view.taints.push(taint.into());
-    SeenNode { at: later(seconds), ..node }
+    ObservedNode { at: later(seconds), ..node }
 }
 
-fn staying(name: &str) -> SeenNode {
+fn untainted(name: &str) -> ObservedNode {
     node(name, false)
 }
 
 /// Returns a cache with workloads `x` and `y`, which have one pod each, on nodes `a` and `b`.
-fn two() -> (Index, Dirty) {
-    let (index, dirty) = Index::following(Vec::new());
+fn two_workloads() -> (Index, Dirty) {
+    let (index, dirty) = Index::with_dirty_tracking(Vec::new());
     for (name, node) in [("x", "a"), ("y", "b")] {
         put(&index, Object::Deployment(deployment(name, 0, false)));
         put(&index, Object::ReplicaSet(replica_set(name, 0, Some((name, 0)))));
@@ -47,8 +47,8 @@ fn starts_on_node_removal() -> DefaultPolicy {
 }
 
 /// Returns the removal state of the node of `x`: its start time, whether it is soft, and whether it affects placement.
-fn known(index: &Index, default: &DefaultPolicy) -> Option<(Timestamp, bool, bool)> {
-    index.workload(&WorkloadKey::new("n", "x"), default, |workload, _, _| {
+fn removal_state(index: &Index, default: &DefaultPolicy) -> Option<(Timestamp, bool, bool)> {
+    index.with_workload(&WorkloadKey::new("n", "x"), default, |workload, _, _| {
         let workload = workload.unwrap();
         let (node, removal) = workload.node_removals.first_key_value().unwrap();
         (removal.since, removal.soft, workload.leaving_nodes.contains(node))
@@ -56,56 +56,60 @@ fn known(index: &Index, default: &DefaultPolicy) -> Option<(Timestamp, bool, boo
 }
 
 #[test]
-fn a_node_that_is_about_to_go_touches_the_workloads_on_it_alone() {
-    let (index, dirty) = two();
+fn node_removal_enqueues_only_workloads_on_that_node() {
+    let (index, dirty) = two_workloads();
     let mut sink = IndexSink(index.clone());
-    sink.apply(staying("a"));
+    sink.apply(untainted("a"));
     assert_eq!(touched(&dirty), [""; 0], "a node without a removal signal affects no workload");
     sink.apply(tainted("a", "karpenter.sh/disrupted", 0));
     assert_eq!(touched(&dirty), ["n/x"]);
     sink.apply(tainted("a", "karpenter.sh/disrupted", 9));
     assert_eq!(touched(&dirty), [""; 0], "nothing new");
-    sink.apply(staying("a"));
+    sink.apply(untainted("a"));
     assert_eq!(touched(&dirty), ["n/x"]);
 }
 
 #[test]
-fn a_workload_is_asked_about_while_a_handover_of_it_may_begin_by_itself() {
-    let (index, _) = two();
+fn workload_is_tracked_while_node_removal_can_start_handover() {
+    let (index, _) = two_workloads();
     let mut sink = IndexSink(index.clone());
-    assert_eq!(known(&index, &starts_on_node_removal()), None, "no node is being removed");
+    assert_eq!(removal_state(&index, &starts_on_node_removal()), None, "no node is being removed");
     sink.apply(tainted("b", "karpenter.sh/disrupted", 0));
-    assert_eq!(known(&index, &starts_on_node_removal()), None, "another node is being removed");
+    assert_eq!(removal_state(&index, &starts_on_node_removal()), None, "another node is being removed");
     sink.apply(tainted("a", "karpenter.sh/disrupted", 5));
-    assert_eq!(known(&index, &starts_on_node_removal()), Some((later(5), false, true)));
+    assert_eq!(removal_state(&index, &starts_on_node_removal()), Some((later(5), false, true)));
     let by_evictions = DefaultPolicy { settings: Settings::default(), ..starts_on_node_removal() };
-    assert_eq!(known(&index, &by_evictions), None, "it waits for evictions");
+    assert_eq!(removal_state(&index, &by_evictions), None, "it waits for evictions");
     sink.apply(tainted("a", "DeletionCandidateOfClusterAutoscaler", 7));
     assert_eq!(
-        known(&index, &starts_on_node_removal()),
+        removal_state(&index, &starts_on_node_removal()),
         Some((later(7), true, false)),
         "a soft signal does not affect placement"
     );
 }
 
 #[test]
-fn since_when_a_node_is_about_to_go_outlives_a_list_that_is_read_anew() {
-    let (index, _) = two();
+fn removal_start_time_survives_relist() {
+    let (index, _) = two_workloads();
     let mut sink = IndexSink(index.clone());
-    sink.replace(vec![tainted("a", "karpenter.sh/disrupted", 0), staying("b")]);
-    sink.replace(vec![tainted("a", "karpenter.sh/disrupted", 60), staying("b")]);
-    assert_eq!(known(&index, &starts_on_node_removal()), Some((later(0), false, true)));
-    sink.replace(vec![staying("a"), staying("b")]);
-    assert_eq!(known(&index, &starts_on_node_removal()), None);
-    sink.replace(vec![tainted("a", "karpenter.sh/disrupted", 90), staying("b")]);
-    assert_eq!(known(&index, &starts_on_node_removal()), Some((later(90), false, true)), "a new removal started");
-    sink.replace(vec![staying("b")]);
-    assert_eq!(known(&index, &starts_on_node_removal()), None, "the node is gone");
+    sink.replace(vec![tainted("a", "karpenter.sh/disrupted", 0), untainted("b")]);
+    sink.replace(vec![tainted("a", "karpenter.sh/disrupted", 60), untainted("b")]);
+    assert_eq!(removal_state(&index, &starts_on_node_removal()), Some((later(0), false, true)));
+    sink.replace(vec![untainted("a"), untainted("b")]);
+    assert_eq!(removal_state(&index, &starts_on_node_removal()), None);
+    sink.replace(vec![tainted("a", "karpenter.sh/disrupted", 90), untainted("b")]);
+    assert_eq!(
+        removal_state(&index, &starts_on_node_removal()),
+        Some((later(90), false, true)),
+        "a new removal started"
+    );
+    sink.replace(vec![untainted("b")]);
+    assert_eq!(removal_state(&index, &starts_on_node_removal()), None, "the node is gone");
 }
 
 #[test]
-fn whoever_leads_anew_looks_at_the_workloads_on_nodes_that_are_going() {
-    let (index, dirty) = two();
+fn new_leader_enqueues_workloads_on_nodes_being_removed() {
+    let (index, dirty) = two_workloads();
     IndexSink(index.clone()).apply(tainted("b", "karpenter.sh/disrupted", 0));
     touched(&dirty);
     index.enqueue_workloads_with_holds();
@@ -115,37 +119,37 @@ fn whoever_leads_anew_looks_at_the_workloads_on_nodes_that_are_going() {
 }
 
 #[test]
-fn other_signals_are_judged_at_once_by_what_is_known_of_nodes() {
-    let (index, dirty) = two();
+fn set_signals_reevaluates_cached_nodes() {
+    let (index, dirty) = two_workloads();
     let mut sink = IndexSink(index.clone());
     sink.apply(tainted("a", "example.com/going", 0));
-    assert_eq!((touched(&dirty).len(), known(&index, &starts_on_node_removal())), (0, None));
+    assert_eq!((touched(&dirty).len(), removal_state(&index, &starts_on_node_removal())), (0, None));
     let ours = Signals { taints: vec![("example.com/going".into(), None)], ..Signals::default() };
     index.set_signals(&ours, later(30));
-    assert_eq!(known(&index, &starts_on_node_removal()), Some((later(30), false, true)));
+    assert_eq!(removal_state(&index, &starts_on_node_removal()), Some((later(30), false, true)));
     assert_eq!(touched(&dirty), ["n/x"]);
     index.set_signals(&Signals::default(), later(40));
-    assert_eq!(known(&index, &starts_on_node_removal()), None);
+    assert_eq!(removal_state(&index, &starts_on_node_removal()), None);
 }
 
 #[test]
-fn nodes_that_are_going_are_named_for_a_replacement() {
-    let (index, _) = two();
+fn replacement_pod_query_lists_nodes_being_removed() {
+    let (index, _) = two_workloads();
     let mut sink = IndexSink(index.clone());
     sink.apply(tainted("b", "karpenter.sh/disrupted", 0));
     let mut asked = requests::hold("x", 0, HoldReason::Handover, HoldTrigger::Eviction);
     asked.spec.workload = WorkloadRef::deployment("x", "u");
     sink.apply(asked);
-    assert_eq!(index.new_pod("n", "x", |workload| workload.going.iter().eq(&["b"])), Some(true));
+    assert_eq!(index.with_new_pod_holds("n", "x", |workload| workload.leaving_nodes.iter().eq(&["b"])), Some(true));
 }
 
 #[test]
-fn busy_rules_see_a_drain_by_its_cordon_or_taint_and_suspect_one_while_nodes_cannot_be_read() {
-    let (index, _) = two();
-    let shown = || index.state.read().nodes.drain(Some("a"));
+fn drain_state_follows_node_and_is_unknown_until_listed() {
+    let (index, _) = two_workloads();
+    let shown = || index.state.read().nodes.drain_state(Some("a"));
     assert_eq!(shown(), NodeDrain::Unknown);
     for (node, expected) in [
-        (staying("a"), NodeDrain::None),
+        (untainted("a"), NodeDrain::None),
         (node("a", true), NodeDrain::Cordoned),
         (tainted("a", "medik8s.io/drain", 0), NodeDrain::Cordoned),
         (tainted("a", "DeletionCandidateOfClusterAutoscaler", 0), NodeDrain::None),

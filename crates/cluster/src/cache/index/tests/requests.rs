@@ -1,6 +1,6 @@
 //! Tests for adding and removing Evictions and holds.
 
-use belay_decide::lifecycle::{EvictionView, Reported, State};
+use belay_decide::lifecycle::{EvictionView, ResponderStatus, State};
 use belay_decide::view::hold::{HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, WorkloadRef, hold_name};
 
 use super::*;
@@ -18,7 +18,7 @@ fn eviction(name: &str, pod: &str, generation: u8, ours: bool) -> EvictionView {
         pod_uid: uid("pod", pod, generation),
         requesters: String::new(),
         state: ours.then_some(State::Active),
-        reported: Reported::default(),
+        reported: ResponderStatus::default(),
         failed: false,
         evicted: false,
     }
@@ -80,7 +80,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn evictions_and_holds_leave_nothing(all in proptest::collection::vec((any::<bool>(), changes()), 1..60)) {
+    fn deleting_evictions_and_holds_empties_cache(all in proptest::collection::vec((any::<bool>(), changes()), 1..60)) {
         let index = Index::default();
         for (comes, one) in &all {
             change(&index, *comes, one.clone());
@@ -93,7 +93,7 @@ proptest! {
 }
 
 #[test]
-fn an_eviction_finds_the_holds_of_its_pod_and_those_that_an_eviction_of_its_name_began() {
+fn query_finds_pod_holds_and_holds_from_earlier_evictions() {
     let index = Index::default();
     let ours = hold("x", 0, HoldReason::Handover, HoldTrigger::Eviction);
     let busy = hold("x", 0, HoldReason::Busy, HoldTrigger::Eviction);
@@ -108,7 +108,7 @@ fn an_eviction_finds_the_holds_of_its_pod_and_those_that_an_eviction_of_its_name
     for (name, is_ours) in [("e", true), ("f", false)] {
         change(&index, true, Change::Eviction(eviction(name, "x", 0, is_ours)));
     }
-    index.requested(&PodKey::new("n", "x"), |known| {
+    index.with_evictions(&PodKey::new("n", "x"), |known| {
         let evictions: Vec<_> = known.evictions.iter().map(|one| one.object.name.as_str()).collect();
         assert_eq!(evictions, ["e"], "Evictions for other responders are not cached");
         let mut expected = [&ours, &busy, &left];
@@ -118,8 +118,8 @@ fn an_eviction_finds_the_holds_of_its_pod_and_those_that_an_eviction_of_its_name
 }
 
 #[test]
-fn the_evictions_of_a_pod_are_looked_at_when_one_of_them_or_a_hold_of_it_changes() {
-    let (index, dirty) = Index::following(Vec::new());
+fn eviction_or_hold_change_enqueues_pod() {
+    let (index, dirty) = Index::with_dirty_tracking(Vec::new());
     let looked_at = || dirty.take_requests().into_iter().map(|key| key.name.to_string()).collect::<Vec<_>>();
     let by_drain = Change::Hold(hold("y", 0, HoldReason::Handover, HoldTrigger::Eviction));
     change(&index, true, by_drain.clone());

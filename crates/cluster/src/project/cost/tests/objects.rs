@@ -9,7 +9,7 @@ fn read_node(metadata: &Value, spec: &Value) -> NodeFacts {
 }
 
 #[test]
-fn a_nodes_pool_is_what_the_first_label_that_names_one_says() {
+fn node_pool_comes_from_highest_priority_label() {
     let mut labels = serde_json::Map::new();
     assert_eq!(read_node(&json!({"labels": {"pool": "x"}}), &json!({})).pool, None);
     for (key, pool) in [
@@ -25,7 +25,7 @@ fn a_nodes_pool_is_what_the_first_label_that_names_one_says() {
 }
 
 #[test]
-fn a_node_is_kept_for_the_first_reason_that_it_has() {
+fn node_is_kept_for_first_matching_reason() {
     let disrupt = |value: &str| json!({"annotations": {DO_NOT_DISRUPT: value}});
     let disabled = |value: &str| json!({"annotations": {SCALE_DOWN_DISABLED: value}});
     let labelled = |key: &str| json!({"labels": {key: ""}});
@@ -35,15 +35,15 @@ fn a_node_is_kept_for_the_first_reason_that_it_has() {
     });
     let table = [
         ("no annotation", json!({}), None),
-        ("not to be disrupted", disrupt("true"), Some(Keep::DoNotDisrupt)),
+        ("not to be disrupted", disrupt("true"), Some(KeepReason::DoNotDisrupt)),
         ("a duration, which is not valid on nodes", disrupt("1h"), None),
         ("to be disrupted", disrupt("false"), None),
-        ("not to be scaled down", disabled("true"), Some(Keep::ScaleDownDisabled)),
+        ("not to be scaled down", disabled("true"), Some(KeepReason::ScaleDownDisabled)),
         ("to be scaled down", disabled("false"), None),
-        ("the control plane's", labelled("node-role.kubernetes.io/control-plane"), Some(Keep::ControlPlane)),
-        ("the same, of an old cluster", labelled("node-role.kubernetes.io/master"), Some(Keep::ControlPlane)),
+        ("the control plane's", labelled("node-role.kubernetes.io/control-plane"), Some(KeepReason::ControlPlane)),
+        ("the same, of an old cluster", labelled("node-role.kubernetes.io/master"), Some(KeepReason::ControlPlane)),
         ("a worker", labelled("node-role.kubernetes.io/worker"), None),
-        ("all at once", every, Some(Keep::DoNotDisrupt)),
+        ("all at once", every, Some(KeepReason::DoNotDisrupt)),
     ];
     for (name, metadata, expected) in table {
         assert_eq!(read_node(&metadata, &json!({})).keep, expected, "{name}");
@@ -51,7 +51,7 @@ fn a_node_is_kept_for_the_first_reason_that_it_has() {
 }
 
 #[test]
-fn a_node_tells_its_domains_its_age_and_that_it_is_leaving() {
+fn node_has_topology_age_and_deletion_state() {
     let labels = json!({"topology.kubernetes.io/zone": "a", "kubernetes.io/hostname": "n1", "rack": "7"});
     let spec = json!({"unschedulable": true, "taints": [{"key": "karpenter.sh/disrupted", "effect": "NoSchedule"}]});
     let facts = read_node(&json!({"labels": labels, "deletionTimestamp": "2026-11-30T11:00:00Z"}), &spec);
@@ -61,7 +61,7 @@ fn a_node_tells_its_domains_its_age_and_that_it_is_leaving() {
     assert_eq!((facts.created, facts.leaving), (at("2026-11-30T09:00:00Z"), true));
     assert_eq!((&*facts.node.name, facts.node.unschedulable, facts.node.taints.len()), ("n1", true, 1));
     // These fields do not come from the Node object.
-    assert_eq!((facts.drifted, facts.stood_down), (false, false));
+    assert_eq!((facts.drifted, facts.paused), (false, false));
     assert!(!read_node(&json!({}), &json!({})).leaving);
 }
 
@@ -75,17 +75,17 @@ fn read_set(spec: &Value) -> KnownSet {
 }
 
 #[test]
-fn a_replica_set_tells_its_size_and_whose_it_is() {
+fn replica_set_has_size_and_owner() {
     let known = read_set(&json!({"replicas": 3}));
     let set = &known.set;
     assert_eq!((&*set.namespace, &*set.name, &*set.uid, set.replicas), ("shop", "web-1", "s-1", 3));
-    assert_eq!((known.deployment.as_deref(), set.stood_down, set.constraints.len()), (Some("o-1"), false, 0));
+    assert_eq!((known.deployment.as_deref(), set.paused, set.constraints.len()), (Some("o-1"), false, 0));
     assert_eq!(read_set(&json!({"replicas": 0})).set.replicas, 0);
     assert_eq!(read_set(&json!({})).set.replicas, 1, "the API server's default");
 }
 
 #[test]
-fn a_constraint_is_a_sets_own_where_it_selects_the_sets_own_pods() {
+fn constraint_applies_only_if_it_selects_own_pods() {
     let labels = json!({"app": "web", "tier": "front", "pod-template-hash": "h"});
     let own = |selector: &Value| {
         let constraint = json!({"topologyKey": "zone", "maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule",
@@ -111,7 +111,7 @@ fn a_constraint_is_a_sets_own_where_it_selects_the_sets_own_pods() {
 }
 
 #[test]
-fn constraints_are_read_in_their_order_with_their_skew_and_how_hard_they_are() {
+fn constraints_keep_order_skew_and_hardness() {
     let constraint = |key: &str, max_skew: i32, unsatisfiable: &str| {
         json!({"topologyKey": key, "maxSkew": max_skew, "whenUnsatisfiable": unsatisfiable,
             "labelSelector": {"matchLabels": {"app": "web"}}, "matchLabelKeys": ["pod-template-hash"], "minDomains": 3,
@@ -141,7 +141,7 @@ fn read_budget(spec: &Value, status: &Value) -> Budget {
 }
 
 #[test]
-fn a_budget_covers_what_its_selector_matches() {
+fn budget_covers_pods_matching_selector() {
     let labels = |app: &str| Labels::from([("app".to_owned(), app.to_owned())]);
     let near = json!({"matchExpressions": [{"key": "app", "operator": "Near", "values": ["web"]}]});
     let table = [
@@ -160,7 +160,7 @@ fn a_budget_covers_what_its_selector_matches() {
 }
 
 #[test]
-fn a_budget_is_used_up_since_the_controller_said_so_last() {
+fn budget_exhaustion_time_comes_from_condition() {
     let denied = |status: &str| {
         json!({"type": "DisruptionAllowed", "status": status, "reason": "", "message": "",
             "lastTransitionTime": "2026-11-30T11:00:00Z"})
@@ -186,7 +186,7 @@ fn a_budget_is_used_up_since_the_controller_said_so_last() {
 }
 
 #[test]
-fn a_budget_may_let_unready_pods_go() {
+fn budget_can_allow_evicting_unready_pods() {
     let lets_go = |spec: &Value| read_budget(spec, &Value::Null).lets_unready_go;
     assert!(lets_go(&json!({"unhealthyPodEvictionPolicy": "AlwaysAllow"})));
     assert!(!lets_go(&json!({"unhealthyPodEvictionPolicy": "IfHealthyBudget"})));
@@ -202,7 +202,7 @@ fn object(raw: Value) -> DynamicObject {
 }
 
 #[test]
-fn a_node_claim_tells_its_node_and_what_becomes_of_it() {
+fn node_claim_has_node_drift_and_deletion_state() {
     let drifted = |status: &str| json!([{"type": "Ready", "status": "True"}, {"type": "Drifted", "status": status}]);
     let table = [
         ("calm", json!({"status": {"nodeName": "n1", "conditions": drifted("False")}}), (Some("n1"), false, false)),
@@ -234,7 +234,7 @@ fn a_node_claim_tells_its_node_and_what_becomes_of_it() {
 }
 
 #[test]
-fn a_node_pool_is_still_where_it_is_never_consolidated() {
+fn consolidate_after_never_disables_consolidation() {
     let table = [
         (json!({"spec": {"disruption": {"consolidateAfter": "Never"}}}), true),
         (json!({"spec": {"disruption": {"consolidateAfter": "0s"}}}), false),
@@ -245,6 +245,6 @@ fn a_node_pool_is_still_where_it_is_never_consolidated() {
     for (merge, is_still) in table {
         let mut raw = json!({"apiVersion": "karpenter.sh/v1", "kind": "NodePool", "metadata": {"name": "default"}});
         json_patch::merge(&mut raw, &merge);
-        assert_eq!(pool(&object(raw)), Pool { name: "default".into(), is_still }, "{merge}");
+        assert_eq!(pool(&object(raw)), Pool { name: "default".into(), never_consolidates: is_still }, "{merge}");
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::*;
 
 #[test]
-fn the_earliest_word_bounds_a_hold() {
+fn earliest_deadline_bounds_hold() {
     let hours = |hours: i64| hours * 3600;
     // Hours since the pod became busy, the hold was recorded and the first request arrived; hours until the deadline.
     for (since, recorded, first, until) in [
@@ -27,9 +27,9 @@ fn the_earliest_word_bounds_a_hold() {
         let case = Case::of(scene).with(|case| {
             case.uptime = 1_000_000;
             case.memory = first.map(|ago| Memory {
-                first: moment(-hours(ago), 1_000_000 - hours(ago) as u64),
-                last: Duration::from_secs(999_995),
-                job,
+                first_request: moment(-hours(ago), 1_000_000 - hours(ago) as u64),
+                last_request: Duration::from_secs(999_995),
+                job_started: job,
                 reason: HoldReason::Busy,
                 released: false,
             });
@@ -44,50 +44,50 @@ fn the_earliest_word_bounds_a_hold() {
 }
 
 #[test]
-fn a_wall_clock_that_is_set_back_prolongs_nothing() {
+fn setting_clock_back_does_not_extend_hold() {
     for hours_back in [1, 5, 24] {
         // Without a usable EvictionHold or busy-since, only the replica's uptime bounds the hold.
         let mut case = Case::of(Scene::settled("Busy"));
-        assert_eq!(case.ask(true), "hold PodBusy");
+        assert_eq!(case.request_eviction(true), "hold PodBusy");
         case.scene.holds[0].spec.deadline = after(1_000_000);
         let case = case.after(6 * 3600).with(|case| case.scene.now -= SignedDuration::from_hours(hours_back));
-        assert_eq!(in_words(&case.step()), "allow DeadlinePassed", "{hours_back} h");
+        assert_eq!(format_step(&case.step()), "allow DeadlinePassed", "{hours_back} h");
     }
     // Setting the clock forward only ends the hold sooner.
     let mut case = Case::of(Scene::settled("Busy"));
-    case.ask(true);
+    case.request_eviction(true);
     let case = case.with(|case| case.scene.now += SignedDuration::from_hours(6));
-    assert_eq!(in_words(&case.step()), "allow DeadlinePassed");
+    assert_eq!(format_step(&case.step()), "allow DeadlinePassed");
 }
 
 #[test]
-fn a_release_is_for_this_job_and_not_for_the_next() {
+fn release_does_not_apply_to_next_job() {
     let mut case = Case::of(Scene::busy_for(6 * 3600 - 10));
-    assert_eq!(case.ask(true), "hold PodBusy");
+    assert_eq!(case.request_eviction(true), "hold PodBusy");
     let mut case = case.after(10);
-    assert_eq!(case.ask(true), "allow DeadlinePassed");
+    assert_eq!(case.request_eviction(true), "allow DeadlinePassed");
     // A PodDisruptionBudget then denies the eviction. The pod stays released even if the EvictionHold is deleted.
     let mut case = case.after(5).with(|case| case.scene.holds.clear());
-    assert_eq!(case.ask(true), "allow Released");
+    assert_eq!(case.request_eviction(true), "allow Released");
     let mut case = case.after(1).with(|case| case.scene.now -= SignedDuration::from_hours(3));
-    assert_eq!(case.ask(true), "allow Released");
+    assert_eq!(case.request_eviction(true), "allow Released");
 
     // The controller has marked the next job, and there was no request for a minute.
     let next = Scene::busy_for(30);
     let mut case = Case { scene: next, ..case.after(60) };
-    assert_eq!(case.ask(true), "hold PodBusy");
+    assert_eq!(case.request_eviction(true), "hold PodBusy");
     assert_eq!(case.memory.map(|memory| memory.released), Some(false));
 }
 
 #[test]
-fn a_drain_that_nobody_can_record_ends_though_each_job_has_a_beginning_of_its_own() {
+fn unrecorded_hold_expires_across_consecutive_jobs() {
     let mut case = Case::of(Scene::busy_for(0).with(|scene| scene.rule.max_busy = SignedDuration::from_secs(300)));
     let mut answers = Vec::new();
     for _ in 0..14 {
-        answers.push(case.ask(false));
+        answers.push(case.request_eviction(false));
         for (seconds, state) in [(27, "Idle"), (3, "Busy")] {
             case = case.after(seconds).with(|case| {
-                case.scene.say(state);
+                case.scene.set_owner_phase(state);
                 case.scene.settle();
             });
         }
@@ -97,78 +97,82 @@ fn a_drain_that_nobody_can_record_ends_though_each_job_has_a_beginning_of_its_ow
 }
 
 #[test]
-fn a_hold_that_is_released_in_the_api_is_released() {
+fn released_eviction_hold_allows_eviction() {
     for phase in [Phase::Released, Phase::Completed] {
         let mut case = Case::of(Scene::busy_for(60).holding(HoldReason::Busy, 0)).with(|case| {
             case.scene.holds[0].status.phase = phase;
             case.scene.holds[0].status.outcome = Some(Outcome::Expired);
         });
-        assert_eq!(case.ask(true), "allow Released");
+        assert_eq!(case.request_eviction(true), "allow Released");
         case.scene.holds.clear();
-        assert_eq!(case.ask(true), "allow Released", "and this replica remembers");
+        assert_eq!(case.request_eviction(true), "allow Released", "and this replica remembers");
     }
 }
 
 #[test]
-fn a_hold_that_nobody_can_record_is_short_unless_the_pod_says_since_when() {
+fn unrecorded_hold_is_short_without_busy_since() {
     let mut unrecorded = Case::of(Scene::settled("Busy"));
     for (second, expected) in
         [(0, "hold PodBusy"), (29, "hold PodBusy"), (1, "allow NotRecorded"), (60, "allow Released")]
     {
         unrecorded = unrecorded.after(second);
-        assert_eq!(unrecorded.ask(false), expected);
+        assert_eq!(unrecorded.request_eviction(false), expected);
     }
     let mut noted = Case::of(Scene::busy_for(60));
     for (second, expected) in
         [(0, "hold PodBusy"), (30, "hold PodBusy"), (5 * 3600, "hold PodBusy"), (3600, "allow DeadlinePassed")]
     {
         noted = noted.after(second);
-        assert_eq!(noted.ask(false), expected);
+        assert_eq!(noted.request_eviction(false), expected);
     }
     // If the annotation is removed, the ownership record still has the time.
-    let stripped = Scene::busy_for(60).with(|scene| scene.somebody(&Key::annotation(BUSY_SINCE), None));
+    let stripped = Scene::busy_for(60).with(|scene| scene.external_write(&Key::annotation(BUSY_SINCE), None));
     let mut stripped = Case::of(stripped);
-    assert_eq!(stripped.ask(false), "hold PodBusy");
+    assert_eq!(stripped.request_eviction(false), "hold PodBusy");
     let mut stripped = stripped.after(100);
-    assert_eq!(stripped.ask(false), "hold PodBusy");
+    assert_eq!(stripped.request_eviction(false), "hold PodBusy");
     // A `Retire` hold must be recorded, or the controller never deletes the owner.
     let mut retired = Case::live(retiring("Idle"));
     for (second, expected) in [(0, "hold OwnerRetiring"), (29, "hold OwnerRetiring"), (1, "allow NotRecorded")] {
         retired = retired.after(second);
-        assert_eq!(retired.ask(false), expected);
+        assert_eq!(retired.request_eviction(false), expected);
     }
 }
 
 /// The runner was held once, the drain was abandoned, and its first job starts hours later.
 #[test]
-fn a_drain_of_long_ago_takes_nothing_from_todays_job() {
+fn abandoned_drain_does_not_shorten_later_hold() {
     let mut case = Case::of(Scene::settled("Starting"));
-    assert_eq!(case.ask(true), "hold PodStarting");
+    assert_eq!(case.request_eviction(true), "hold PodStarting");
     // The controller deleted the hold because the pod stayed idle.
     let case = case.after(8 * 3600).with(|case| {
         case.scene.holds.clear();
-        case.scene.say("Busy");
+        case.scene.set_owner_phase("Busy");
         case.scene.settle();
     });
     let mut case = case.with(|case| case.scene.now += SignedDuration::from_secs(60));
-    assert_eq!(case.ask(true), "hold PodBusy");
+    assert_eq!(case.request_eviction(true), "hold PodBusy");
     assert_eq!(case.held().deadline, after(14 * 3600));
 
     // The same applies after an old job, before the controller has marked the next one.
     let mut case = Case::of(Scene::busy_for(60));
-    assert_eq!(case.ask(true), "hold PodBusy");
+    assert_eq!(case.request_eviction(true), "hold PodBusy");
     let mut case = case.after(8 * 3600);
     case.scene = Scene { now: case.scene.now, ..Scene::settled("Busy") };
-    assert_eq!(case.ask(true), "hold PodBusy");
+    assert_eq!(case.request_eviction(true), "hold PodBusy");
 }
 
 #[test]
-fn the_job_that_was_asked_about_first_is_told_by_the_controller_a_moment_later() {
+fn late_busy_since_keeps_first_request_time() {
     let mut case = Case::of(Scene::settled("Busy"));
-    assert_eq!(case.ask(false), "hold PodBusy");
+    assert_eq!(case.request_eviction(false), "hold PodBusy");
     let mut case = case.after(3).with(|case| case.scene.settle());
     assert_eq!(case.scene.mark(&Key::annotation(BUSY_SINCE)), Some("2026-11-30T14:00:03Z"));
-    assert_eq!(case.ask(false), "hold PodBusy");
-    assert_eq!(case.memory.map(|memory| memory.first), Some(moment(0, 10_000)), "the first request time is kept");
+    assert_eq!(case.request_eviction(false), "hold PodBusy");
+    assert_eq!(
+        case.memory.map(|memory| memory.first_request),
+        Some(moment(0, 10_000)),
+        "the first request time is kept"
+    );
     assert_eq!(case.held().deadline, after(6 * 3600));
 }

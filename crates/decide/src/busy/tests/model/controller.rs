@@ -11,7 +11,7 @@ const HISTORY: jiff::SignedDuration = jiff::SignedDuration::from_hours(1);
 
 /// The outcome of the writes of one reconcile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum WriteOutcome {
     Done,
     /// The writes are applied, but the responses are lost.
     Lost,
@@ -23,21 +23,21 @@ pub(super) enum Fate {
 #[derive(Debug, Default)]
 pub(super) struct Leader {
     /// Number of restarts.
-    pub(super) life: u32,
+    pub(super) restarts: u32,
     pub(super) memory: Option<Memory>,
     pub(super) cache: Cache,
 }
 
 impl World {
     /// Reconciles once and applies the plan.
-    pub(super) fn look(&mut self, lag: Lag, fate: Fate) -> Plan {
-        let lost = fate == Fate::Lost;
+    pub(super) fn reconcile_once(&mut self, lag: Lag, fate: WriteOutcome) -> Plan {
+        let lost = fate == WriteOutcome::Lost;
         self.laws.fresh &= lag == [0; 3];
-        let seen = self.leader.cache.look(&self.history, lag);
+        let seen = self.leader.cache.read(&self.history, lag);
         let rule = &self.rules[self.rule];
         let input = Input {
-            governed: Some((rule, seen.seen())),
-            living: None,
+            governed: Some((rule, seen.state_inputs())),
+            existing_uid: None,
             siblings: 0,
             holds: seen.holds.iter().collect(),
             node: NodeDrain::None,
@@ -48,16 +48,17 @@ impl World {
         let plan = reconcile(&input, before.as_ref());
         assert_eq!(reconcile(&input, before.as_ref()), plan, "reconcile must be deterministic");
         self.leader.memory.clone_from(&plan.memory);
-        if fate == Fate::Raced {
+        if fate == WriteOutcome::Raced {
             self.kubelet();
         }
         for sequence in &plan.sequences {
             let done = sequence.iter().take_while(|action| self.perform(action, lost)).count();
             let is_patch = matches!(sequence.first(), Some(Action::PatchPod { .. }));
             if is_patch && (done == 0 || lost) {
-                self.leader.memory = self.leader.memory.take().and_then(|memory| memory.unwritten(before.as_ref()));
+                self.leader.memory =
+                    self.leader.memory.take().and_then(|memory| memory.after_failed_patch(before.as_ref()));
             }
-            self.see();
+            self.record_snapshot();
             if done > 0 && !lost {
                 // The controller waits until its cache shows its own write.
                 self.leader.cache.0 = [self.history.len() - 1; 3];
@@ -72,7 +73,7 @@ impl World {
             Action::PatchPod { pod, changes } => {
                 let is_same = *pod.uid == *self.pod.uid && *pod.resource_version == *self.pod.resource_version;
                 if is_same {
-                    self.watch_patch(changes, lost);
+                    self.check_patch(changes, lost);
                     patch(&mut self.pod, changes);
                 }
                 is_same
@@ -100,14 +101,14 @@ impl World {
 
     /// Replaces the leader with a new process that has up-to-date caches.
     pub(super) fn restart(&mut self) {
-        self.leader = Leader { life: self.leader.life + 1, ..Leader::default() };
+        self.leader = Leader { restarts: self.leader.restarts + 1, ..Leader::default() };
         self.leader.cache.0 = [self.history.len() - 1; 3];
     }
 
     /// Reconciles without external changes until nothing is due in the next ten minutes.
-    pub(super) fn come_to_rest(&mut self) {
+    pub(super) fn converge(&mut self) {
         for _ in 0..40 {
-            let plan = self.look([0; 3], Fate::Done);
+            let plan = self.reconcile_once([0; 3], WriteOutcome::Done);
             if plan.sequences.is_empty() {
                 let soon = after(self.time + 600);
                 match plan.wake_at.filter(|at| *at <= soon) {
@@ -117,6 +118,6 @@ impl World {
                 }
             }
         }
-        panic!("reconcile does not converge: {:?}", self.look([0; 3], Fate::Done));
+        panic!("reconcile does not converge: {:?}", self.reconcile_once([0; 3], WriteOutcome::Done));
     }
 }

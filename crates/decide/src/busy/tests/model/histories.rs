@@ -7,8 +7,8 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use serde_json::json;
 
-use super::controller::Fate;
-use super::people::Deed;
+use super::controller::WriteOutcome;
+use super::people::UserAction;
 use super::{Config, Lag, World};
 use crate::busy::hints;
 use crate::testing::runner;
@@ -25,11 +25,11 @@ enum Step {
     /// The operator switches to the other version of the rule.
     Switch,
     /// The controller reconciles once.
-    Look(Lag, Fate),
+    Look(Lag, WriteOutcome),
     /// The controller reconciles with up-to-date caches until it has nothing to write.
     Settle,
     Restart,
-    Person(Deed),
+    Person(UserAction),
     /// A user removes a key, and the controller reconciles.
     Feud(usize),
     Advance(i64),
@@ -43,31 +43,31 @@ enum Step {
 impl World {
     fn step(&mut self, step: Step) {
         match step {
-            Step::Owner(phase) => self.say(phase),
+            Step::Owner(phase) => self.set_owner_phase(phase),
             Step::Linked(linked) => self.linked = if linked { vec![json!({})] } else { Vec::new() },
             Step::Kubelet => self.kubelet(),
             Step::Recreate(own, lag) => self.recreate(own.map(|(key, value)| (hints::keys()[key].clone(), value)), lag),
             Step::Switch => self.rule = 1 - self.rule,
-            Step::Look(lag, fate) => drop(self.look(lag, fate)),
+            Step::Look(lag, fate) => drop(self.reconcile_once(lag, fate)),
             Step::Settle => {
                 for _ in 0..4 {
-                    self.look([0; 3], Fate::Done);
+                    self.reconcile_once([0; 3], WriteOutcome::Done);
                 }
             }
             Step::Restart => self.restart(),
-            Step::Person(deed) => self.person(deed),
+            Step::Person(deed) => self.apply_user_action(deed),
             Step::Feud(key) => {
-                self.person(Deed::Remove(key));
-                self.see();
-                self.look([0; 3], Fate::Done);
+                self.apply_user_action(UserAction::Remove(key));
+                self.record_snapshot();
+                self.reconcile_once([0; 3], WriteOutcome::Done);
             }
             Step::Advance(seconds) => self.time += seconds,
-            Step::Ask(who, lag, lost) => drop(self.ask(who, lag, lost)),
+            Step::Ask(who, lag, lost) => drop(self.request_eviction(who, lag, lost)),
             Step::RestartReplica(who) => self.restart_replica(who),
             Step::Clock(who, ahead) => self.clock(who, ahead),
             Step::LoseHolds => self.lose_holds(),
         }
-        self.see();
+        self.record_snapshot();
     }
 }
 
@@ -81,8 +81,8 @@ fn lags() -> impl Strategy<Value = Lag> {
     prop_oneof![2 => Just([0; 3]), 1 => [one(), one(), one()]]
 }
 
-fn fates() -> impl Strategy<Value = Fate> {
-    prop_oneof![6 => Just(Fate::Done), 1 => Just(Fate::Lost), 2 => Just(Fate::Raced)]
+fn fates() -> impl Strategy<Value = WriteOutcome> {
+    prop_oneof![6 => Just(WriteOutcome::Done), 1 => Just(WriteOutcome::Lost), 2 => Just(WriteOutcome::Raced)]
 }
 
 /// Generates key indexes, mostly that of `safe-to-evict`, which is always set.
@@ -103,13 +103,13 @@ fn owners() -> impl Strategy<Value = Step> {
 fn people() -> impl Strategy<Value = Step> {
     let values = prop::sample::select(vec!["true", "false", "theirs", "1048576"]);
     let deed = prop_oneof![
-        3 => (keys(), values).prop_map(|(key, value)| Deed::Set(key, value)),
-        5 => keys().prop_map(Deed::Remove),
-        1 => Just(Deed::Strip),
-        1 => Just(Deed::StripRecord),
-        1 => Just(Deed::Prune),
-        1 => prop::sample::select(vec!["junk", "{}", "[1]"]).prop_map(Deed::Junk),
-        1 => (1..12_u8).prop_map(Deed::Restore),
+        3 => (keys(), values).prop_map(|(key, value)| UserAction::Set(key, value)),
+        5 => keys().prop_map(UserAction::Remove),
+        1 => Just(UserAction::Strip),
+        1 => Just(UserAction::StripRecord),
+        1 => Just(UserAction::Prune),
+        1 => prop::sample::select(vec!["junk", "{}", "[1]"]).prop_map(UserAction::Junk),
+        1 => (1..12_u8).prop_map(UserAction::Restore),
     ];
     deed.prop_map(Step::Person)
 }
@@ -177,8 +177,8 @@ proptest! {
         for step in steps {
             world.step(step);
         }
-        world.come_to_rest();
-        world.check_rest();
+        world.converge();
+        world.check_converged();
     }
 
     /// A hold on a pod that stays busy always ends. The EvictionHold, the busy-since annotation and each replica's
@@ -195,7 +195,7 @@ proptest! {
 
 /// Checks that the generated histories reach every situation that the invariants cover.
 #[test]
-fn the_histories_meet_what_the_laws_speak_of() {
+fn histories_cover_all_invariants() {
     let mut runner = proptest::test_runner::TestRunner::new(runner(1));
     let mut met = BTreeSet::new();
     for _ in 0..200 {
@@ -204,13 +204,13 @@ fn the_histories_meet_what_the_laws_speak_of() {
         for step in steps {
             world.step(step);
         }
-        met.extend(world.laws.met);
+        met.extend(world.laws.covered);
         let (config, steps, _) = holds_history().new_tree(&mut runner).unwrap().current();
         let mut world = World::new(config);
         for step in steps {
             world.step(step);
         }
-        met.extend(world.laws.met);
+        met.extend(world.laws.covered);
     }
     let expected = BTreeSet::from([
         "DeadlinePassed",

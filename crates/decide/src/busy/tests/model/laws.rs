@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 
 use super::World;
-use super::controller::Fate;
+use super::controller::WriteOutcome;
 use crate::busy::hints::{self, BUSY_SINCE, HintState, desired};
 use crate::busy::{BusyPod, State};
 use crate::ownership::{Holder, Key, MANAGED_ANNOTATION, Record, holder};
@@ -17,7 +17,7 @@ const HOUR: i64 = 3600;
 /// The observations needed to check the invariants.
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "each field is an independent condition")]
-pub(super) struct Laws {
+pub(super) struct Invariants {
     /// Keys whose value another client wrote.
     foreign: BTreeSet<Key>,
     /// How often users removed each recorded key from the current pod.
@@ -29,10 +29,10 @@ pub(super) struct Laws {
     /// Number of lost responses. Each can cost one more attempt.
     lost: usize,
     /// The situations that occurred, to check the coverage of the histories.
-    pub(super) met: BTreeSet<&'static str>,
+    pub(super) covered: BTreeSet<&'static str>,
     /// The current protected period, as the pod's UID and whether it is busy rather than starting. `None` if the pod
     /// can be removed.
-    pub(super) spell: Option<(String, bool)>,
+    pub(super) period: Option<(String, bool)>,
     /// When any replica first held the pod in this period, in true time.
     pub(super) held: Option<i64>,
     /// When each replica process first held the pod in this period, and the pod's busy-since at that time.
@@ -40,7 +40,7 @@ pub(super) struct Laws {
     /// No hold was lost in this period.
     pub(super) recorded: bool,
     /// No user modified the pod's hints in this period.
-    pub(super) noted: bool,
+    pub(super) hints_untouched: bool,
     /// All wall clocks were correct in this period.
     pub(super) clocks: bool,
     /// The controller's cache did not lag in this period.
@@ -55,7 +55,7 @@ fn present<'a>(pod: &'a BusyPod, key: &Key) -> Option<&'a str> {
     pod.marks.get(key).map(String::as_str)
 }
 
-impl Laws {
+impl Invariants {
     /// Returns the times at which this controller process restored or gave up `key`.
     fn answers(&self, life: u32, key: &Key) -> Vec<i64> {
         let of = (life, key.clone());
@@ -63,24 +63,24 @@ impl Laws {
     }
 
     /// Resets the per-pod state after the pod is recreated.
-    pub(super) fn another_pod(&mut self, pod: &BusyPod) {
+    pub(super) fn on_pod_created(&mut self, pod: &BusyPod) {
         let record = record(pod);
         self.foreign = pod.marks.keys().filter(|key| record.written(key).is_none()).cloned().collect();
         for (key, value) in &pod.marks {
             assert!(record.written(key).is_none_or(|written| written == value), "the record says what was written");
         }
         (self.removed, self.restored, self.given_up) = Default::default();
-        self.met.insert("a pod recreated");
+        self.covered.insert("a pod recreated");
     }
 }
 
 impl World {
     /// Checks a patch that Belay is about to apply to the pod.
-    pub(super) fn watch_patch(&mut self, changes: &BTreeMap<Key, Option<String>>, lost: bool) {
+    pub(super) fn check_patch(&mut self, changes: &BTreeMap<Key, Option<String>>, lost: bool) {
         let (before, mut then) = (record(&self.pod), self.pod.clone());
         crate::busy::testing::patch(&mut then, changes);
         let now = record(&then);
-        let (time, life) = (self.time, self.leader.life);
+        let (time, life) = (self.time, self.leader.restarts);
         assert!(!changes.is_empty(), "an empty patch");
         let laws = &mut self.laws;
         laws.lost += usize::from(lost);
@@ -91,7 +91,7 @@ impl World {
             assert_ne!(there, value.as_deref(), "a change that changes nothing");
             assert_eq!(now.written(key), value.as_deref(), "what is written is recorded");
             if there.is_none() && before.written(key).is_some() {
-                laws.met.insert("a key put back");
+                laws.covered.insert("a key put back");
                 let times = laws.restored.entry((life, key.clone())).or_default();
                 times.push(time);
                 let lately = times.iter().filter(|at| time - **at < HOUR).count();
@@ -101,7 +101,7 @@ impl World {
         // Keys that Belay no longer owns.
         for key in hints::keys().iter().filter(|key| before.written(key).is_some() && now.written(key).is_none()) {
             if now.is_given_up(key) {
-                laws.met.insert("a key given up");
+                laws.covered.insert("a key given up");
                 // Count the removals that were restored, or given up in a record that was later lost.
                 let answers = laws.answers(life, key);
                 let lately = answers.iter().filter(|at| time - **at < HOUR).count();
@@ -110,7 +110,7 @@ impl World {
                 assert!(removals > answers.len(), "{key} was removed only {removals} times");
                 laws.given_up.entry((life, key.clone())).or_default().push(time);
             } else if present(&then, key).is_some() {
-                laws.met.insert("a key yielded");
+                laws.covered.insert("a key yielded");
                 assert!(laws.foreign.contains(key), "{key} was yielded, and nobody had changed it");
             }
         }
@@ -120,15 +120,15 @@ impl World {
         }
         for name in ["false", "on-completion"] {
             if changes.values().flatten().any(|value| value == name) {
-                laws.met.insert(name);
+                laws.covered.insert(name);
             }
         }
     }
 
     /// Records a write to the pod by another client.
-    pub(super) fn watch_person(&mut self, before: &BusyPod) {
+    pub(super) fn observe_external_write(&mut self, before: &BusyPod) {
         let (was, now) = (record(before), record(&self.pod));
-        self.laws.noted = false;
+        self.laws.hints_untouched = false;
         for key in hints::keys() {
             let (then, there) = (present(before, &key), present(&self.pod, &key));
             // Ownership follows the current record, even if that was restored or deleted.
@@ -161,7 +161,7 @@ impl World {
     }
 
     /// Checks that every hint that no other client owns is correct, and that no further write is needed.
-    pub(super) fn check_rest(&mut self) {
+    pub(super) fn check_converged(&mut self) {
         let pod = &self.pod;
         let recorded = record(pod);
         let of = |key: &Key| holder(&recorded, key, present(pod, key));
@@ -198,7 +198,7 @@ impl World {
             if index == 1 && noted.is_some() {
                 self.restart();
             }
-            let plan = self.look([0; 3], Fate::Done);
+            let plan = self.reconcile_once([0; 3], WriteOutcome::Done);
             let soon = plan.wake_at.is_some_and(|at| at <= after(self.time));
             assert!(plan.sequences.is_empty() && !soon, "not converged: {plan:?}");
         }

@@ -7,7 +7,7 @@ use crate::ownership::Key;
 
 /// One change by a user.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Deed {
+pub(super) enum UserAction {
     /// Sets a hint key.
     Set(usize, &'static str),
     /// Removes a hint key.
@@ -25,20 +25,20 @@ pub(super) enum Deed {
 }
 
 impl World {
-    pub(super) fn person(&mut self, deed: Deed) {
+    pub(super) fn apply_user_action(&mut self, deed: UserAction) {
         let before = self.pod.clone();
         let key = |index: usize| hints::keys()[index].clone();
         match deed {
-            Deed::Set(index, value) => drop(self.pod.marks.insert(key(index), value.to_owned())),
-            Deed::Remove(index) => drop(self.pod.marks.remove(&key(index))),
-            Deed::Strip => self.pod.marks.clear(),
-            Deed::StripRecord => self.pod.managed = None,
-            Deed::Prune => {
+            UserAction::Set(index, value) => drop(self.pod.marks.insert(key(index), value.to_owned())),
+            UserAction::Remove(index) => drop(self.pod.marks.remove(&key(index))),
+            UserAction::Strip => self.pod.marks.clear(),
+            UserAction::StripRecord => self.pod.managed = None,
+            UserAction::Prune => {
                 self.pod.marks.retain(|key: &Key, _| !key.name().starts_with("belay.dev/"));
                 self.pod.managed = None;
             }
-            Deed::Junk(junk) => self.pod.managed = Some(junk.into()),
-            Deed::Restore(ago) => {
+            UserAction::Junk(junk) => self.pod.managed = Some(junk.into()),
+            UserAction::Restore(ago) => {
                 let ago = self.history.len().saturating_sub(1 + usize::from(ago));
                 let then = &self.history[ago].pod;
                 if then.uid == self.pod.uid {
@@ -48,7 +48,7 @@ impl World {
         }
         if before != self.pod {
             bump(&mut self.pod);
-            self.watch_person(&before);
+            self.observe_external_write(&before);
         }
     }
 }

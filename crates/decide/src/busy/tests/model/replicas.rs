@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use super::controller::Fate;
+use super::controller::WriteOutcome;
 use super::{Cache, Lag, World};
 use crate::answer::Answer;
 use crate::busy::State;
-use crate::busy::eviction::{Facts, Memory, Read, Step, decide};
+use crate::busy::eviction::{Facts, Memory, ReadSource, Step, decide};
 use crate::busy::hints::BUSY_SINCE;
 use crate::drain::Moment;
 use crate::hold::{Request, Rules};
@@ -30,30 +30,30 @@ pub(super) struct Replica {
 
 impl World {
     /// Requests the eviction and returns whether the pod is held. If `lost`, the EvictionHold is not created.
-    pub(super) fn ask(&mut self, who: usize, lag: Lag, lost: bool) -> bool {
+    pub(super) fn request_eviction(&mut self, who: usize, lag: Lag, lost: bool) -> bool {
         let replica = &mut self.replicas[who];
-        let seen = replica.cache.look(&self.history, lag);
+        let seen = replica.cache.read(&self.history, lag);
         let now = Moment {
             wall: after(self.time + replica.offset),
             uptime: Duration::from_secs(u64::try_from(self.time - replica.started).expect("time does not go back")),
         };
         let memory = replica.memory.as_ref().filter(|(uid, _)| *uid == seen.pod.uid).map(|(_, memory)| *memory);
-        let of = |reason| seen.holds.iter().find(|hold| hold.is_of(reason, &seen.pod.uid));
+        let of = |reason| seen.holds.iter().find(|hold| hold.is_for(reason, &seen.pod.uid));
         let request = Request { namespace: "ci", name: "w", uid: None, dry_run: false, evictor: "drainer" };
         let mut facts = Facts {
             rule: &self.rules[self.rule],
-            seen: seen.seen(),
+            state_inputs: seen.state_inputs(),
             busy: of(HoldReason::Busy),
             retire: of(HoldReason::Retire),
-            read: Read::Cached,
+            source: ReadSource::Cached,
         };
         let mut step = decide(&request, &Rules::default(), &facts, memory.as_ref(), now);
         if step == Step::ReadLive {
             // A live read returns the current state.
             let live = self.history.last().expect("there is a present");
-            facts.seen.owner = live.seen().owner;
-            facts.seen.linked = live.seen().linked;
-            facts.read = Read::Live;
+            facts.state_inputs.owner = live.state_inputs().owner;
+            facts.state_inputs.linked = live.state_inputs().linked;
+            facts.source = ReadSource::Live;
             step = decide(&request, &Rules::default(), &facts, memory.as_ref(), now);
         }
         let Step::Decided(decision) = step else { return false };
@@ -62,12 +62,12 @@ impl World {
             decision.memory.map(|memory| (uid.clone(), memory)).or_else(|| self.replicas[who].memory.take());
         let Answer::Hold(held) = &decision.answer else {
             assert!(decision.record.is_none(), "an allowed eviction is not recorded");
-            self.laws.met.insert(decision.answer.reason());
+            self.laws.covered.insert(decision.answer.reason());
             return false;
         };
         assert!(now.wall < held.deadline, "held at {} until {}", now.wall, held.deadline);
         if uid == self.pod.uid {
-            self.watch_hold(who, lag);
+            self.check_hold(who, lag);
         }
         match decision.record {
             Some(spec) if !lost => self.create_hold(spec),
@@ -96,16 +96,16 @@ impl World {
     }
 
     /// Checks the invariants after the current pod was held.
-    fn watch_hold(&mut self, who: usize, lag: Lag) {
+    fn check_hold(&mut self, who: usize, lag: Lag) {
         let (time, limit) = (self.time, self.config.max_busy);
         let life = self.replicas[who].life;
-        if self.laws.spell.is_none() || lag != [0; 3] {
+        if self.laws.period.is_none() || lag != [0; 3] {
             // A decision from a lagging cache is only bounded once the cache catches up.
             return;
         }
-        self.laws.met.insert("held");
+        self.laws.covered.insert("held");
         // A release that the replica can observe is final.
-        let fresh = self.holds.iter().find(|hold| hold.is_of(HoldReason::Busy, &self.pod.uid));
+        let fresh = self.holds.iter().find(|hold| hold.is_for(HoldReason::Busy, &self.pod.uid));
         assert!(fresh.is_none_or(|hold| !hold.status.phase.is_released()), "held although it is released");
         // With correct clocks, both the EvictionHold and busy-since bound the hold.
         let begun = *self.laws.held.get_or_insert(time);
@@ -114,24 +114,24 @@ impl World {
         }
         if self.laws.clocks
             && self.truth() == State::Busy
-            && let Some(since) = self.noted()
+            && let Some(since) = self.busy_since()
         {
             assert!(time < since + limit, "held {} s after it became busy, by the pod", time - since);
         }
         // A process's uptime bounds the hold regardless of clocks and of the EvictionHold. The bound restarts when the
         // controller marks a new job.
-        let says = self.noted();
+        let says = self.busy_since();
         let begun = self.laws.held_by.entry((who, life)).or_insert((time, says));
         if begun.1 != says {
             *begun = (time, says);
         }
-        if self.laws.noted {
+        if self.laws.hints_untouched {
             assert!(time < begun.0 + limit, "held by one process for {} s", time - begun.0);
         }
     }
 
     /// Returns the pod's busy-since in seconds, if Belay owns that annotation.
-    fn noted(&self) -> Option<i64> {
+    fn busy_since(&self) -> Option<i64> {
         let (key, record) = (Key::annotation(BUSY_SINCE), Record::parse(self.pod.managed.as_deref()));
         let present = self.pod.marks.get(&key).map(String::as_str);
         let is_ours = holder(&record, &key, present) == Holder::Belay;
@@ -140,18 +140,18 @@ impl World {
     }
 
     /// Starts a new period if the pod or its state changed in the last step.
-    pub(super) fn note_spell(&mut self) {
+    pub(super) fn update_period(&mut self) {
         let kind = match self.truth() {
             State::Idle | State::Done => None,
             State::Busy => Some((&*self.pod.uid, true)),
             State::Starting => Some((&*self.pod.uid, false)),
         };
         let kind = kind.map(|(uid, is_busy)| (uid.to_owned(), is_busy));
-        if kind != self.laws.spell {
+        if kind != self.laws.period {
             let laws = &mut self.laws;
-            laws.spell = kind;
+            laws.period = kind;
             (laws.held, laws.held_by) = Default::default();
-            (laws.recorded, laws.noted, laws.fresh) = (true, true, true);
+            (laws.recorded, laws.hints_untouched, laws.fresh) = (true, true, true);
             laws.clocks = self.replicas.iter().all(|replica| replica.offset == 0);
         }
     }
@@ -181,14 +181,14 @@ impl World {
             replica.offset = 0;
         }
         let until = self.time + self.config.max_busy + 5;
-        while [0, 1].map(|who| self.ask(who, [0; 3], false)).contains(&true) {
-            self.see();
+        while [0, 1].map(|who| self.request_eviction(who, [0; 3], false)).contains(&true) {
+            self.record_snapshot();
             assert!(self.time <= until, "still held after everybody asked for {} s", self.config.max_busy);
             if led {
-                self.look([0; 3], Fate::Done);
+                self.reconcile_once([0; 3], WriteOutcome::Done);
             }
             self.time += 5;
-            self.see();
+            self.record_snapshot();
         }
     }
 }

@@ -12,7 +12,7 @@ fn worker() -> Scene {
 /// Runs 20-second jobs with 3-second gaps for ten minutes, and returns the seconds in which the pod was unprotected.
 fn free_seconds(mut scene: Scene) -> Vec<i64> {
     let is_free = |second: &i64| {
-        scene.say(if second % 23 < 20 { "Busy" } else { "Idle" });
+        scene.set_owner_phase(if second % 23 < 20 { "Busy" } else { "Idle" });
         scene.now = after(*second);
         scene.settle();
         scene.mark(&key(DO_NOT_DISRUPT)).is_none()
@@ -26,7 +26,7 @@ fn short_jobs_do_not_add_up_to_max_busy() {
 }
 
 #[test]
-fn they_do_where_the_node_shows_a_drain_that_makes_no_hold() {
+fn jobs_add_up_during_drain_without_hold() {
     let table = [
         (NodeDrain::Removing, OnBusy::Hold, 92),
         (NodeDrain::Unknown, OnBusy::Hold, 92),
@@ -40,19 +40,19 @@ fn they_do_where_the_node_shows_a_drain_that_makes_no_hold() {
 }
 
 #[test]
-fn the_beginning_of_the_next_job_is_written_a_hundredth_of_max_busy_after_the_last() {
-    let mut scene = Scene::busy_for(0).at(20).with(|scene| scene.say("Idle"));
-    scene.look();
-    let mut scene = scene.at(23).with(|scene| scene.say("Busy"));
+fn busy_since_updates_are_rate_limited() {
+    let mut scene = Scene::busy_for(0).at(20).with(|scene| scene.set_owner_phase("Idle"));
+    scene.reconcile_once();
+    let mut scene = scene.at(23).with(|scene| scene.set_owner_phase("Busy"));
     assert_quiet(&scene);
-    assert_eq!(scene.look().wake_at, Some(after(216)));
+    assert_eq!(scene.reconcile_once().wake_at, Some(after(216)));
     let mut scene = scene.at(216);
-    scene.look();
+    scene.reconcile_once();
     assert_eq!(scene.marks(), busy(&after(23).to_string()));
 }
 
 #[test]
-fn they_do_during_a_drain_and_no_more_once_it_was_given_up() {
+fn jobs_add_up_until_drain_is_abandoned() {
     let mut scene = worker().holding(HoldReason::Busy, 0);
     scene.holds[0].spec.deadline = after(90);
     let going_on = scene.clone().with(|scene| scene.node = NodeDrain::Cordoned);
@@ -62,31 +62,31 @@ fn they_do_during_a_drain_and_no_more_once_it_was_given_up() {
 }
 
 #[test]
-fn a_new_job_is_not_forgotten_when_its_patch_is_refused() {
-    let mut scene = worker().at(85).with(|scene| scene.say("Idle"));
-    scene.look();
-    let mut scene = scene.at(88).with(|scene| scene.say("Busy"));
-    scene.memory = scene.plan().memory.and_then(|memory| memory.unwritten(scene.memory.as_ref()));
+fn new_job_is_remembered_after_failed_patch() {
+    let mut scene = worker().at(85).with(|scene| scene.set_owner_phase("Idle"));
+    scene.reconcile_once();
+    let mut scene = scene.at(88).with(|scene| scene.set_owner_phase("Busy"));
+    scene.memory = scene.plan().memory.and_then(|memory| memory.after_failed_patch(scene.memory.as_ref()));
     let mut scene = scene.at(95);
-    assert_eq!(in_words(&scene.look()), [["w: patch"]]);
+    assert_eq!(format_plan(&scene.reconcile_once()), [["w: patch"]]);
     assert_eq!(scene.marks(), busy(&after(88).to_string()));
 }
 
 #[test]
-fn the_deletion_cost_goes_with_the_job_and_the_other_hints_after_the_debounce() {
+fn deletion_cost_is_not_debounced() {
     let mut scene = worker().with(|scene| scene.rule.hints.deletion_cost = true);
     for (phase, cost) in [("Busy", Some("1048576")), ("Idle", None), ("Busy", Some("1048576"))] {
-        scene.say(phase);
-        scene.look();
+        scene.set_owner_phase(phase);
+        scene.reconcile_once();
         assert_eq!((scene.mark(&key(DELETION_COST)), scene.mark(&key(SAFE_TO_EVICT))), (cost, Some("false")));
     }
 }
 
 #[test]
-fn a_pod_that_ends_in_its_job_is_told_as_free_by_one_last_patch() {
+fn finished_busy_pod_gets_one_final_patch() {
     for phase in [PodPhase::Succeeded, PodPhase::Failed] {
         let mut scene = worker().with(|scene| scene.pod.phase = phase);
-        scene.look();
+        scene.reconcile_once();
         assert_eq!(scene.marks(), FREE);
         assert_quiet(&scene);
     }

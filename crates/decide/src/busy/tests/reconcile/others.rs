@@ -3,14 +3,14 @@
 use super::*;
 
 #[test]
-fn what_is_stripped_is_put_back() {
+fn removed_hint_is_restored() {
     for name in [SAFE_TO_EVICT, DO_NOT_DISRUPT, PREFER_NO_EVICTION, BUSY_SINCE] {
-        let mut scene = Scene::busy_for(60).with(|scene| scene.somebody(&key(name), None));
-        assert_eq!(in_words(&scene.plan()), [["w: patch"]], "{name}, without an Event");
+        let mut scene = Scene::busy_for(60).with(|scene| scene.external_write(&key(name), None));
+        assert_eq!(format_plan(&scene.plan()), [["w: patch"]], "{name}, without an Event");
         scene.settle();
         assert_eq!(scene.marks(), busy("2026-11-30T13:59:00Z"), "{name}");
     }
-    let mut scene = Scene::busy_for(60).with(|scene| scene.somebody(&Key::label(BUSY_LABEL), None));
+    let mut scene = Scene::busy_for(60).with(|scene| scene.external_write(&Key::label(BUSY_LABEL), None));
     scene.settle();
     assert_eq!(scene.marks(), busy("2026-11-30T13:59:00Z"));
     // If all hints are removed together, one patch restores them.
@@ -18,27 +18,27 @@ fn what_is_stripped_is_put_back() {
         scene.pod.marks.clear();
         bump(&mut scene.pod);
     });
-    assert_eq!(in_words(&scene.look()), [["w: patch"]]);
+    assert_eq!(format_plan(&scene.reconcile_once()), [["w: patch"]]);
     assert_eq!(scene.marks(), busy("2026-11-30T13:59:00Z"));
 }
 
 #[test]
-fn what_is_stripped_a_third_time_within_an_hour_is_given_up_with_a_word() {
+fn third_removal_within_an_hour_yields_key_with_event() {
     let mut scene = Scene::busy_for(60);
     for (second, expected) in
         [(0, vec!["w: patch"]), (10, vec!["w: patch"]), (20, vec!["w: patch", "warning: HintConflict"])]
     {
         scene = scene.at(second);
-        scene.somebody(&key(DO_NOT_DISRUPT), None);
-        let plan = scene.look();
-        assert_eq!(in_words(&plan), [expected]);
+        scene.external_write(&key(DO_NOT_DISRUPT), None);
+        let plan = scene.reconcile_once();
+        assert_eq!(format_plan(&plan), [expected]);
         assert_eq!(plan.yielded, usize::from(second == 20));
         assert_quiet(&scene);
     }
     assert!(scene.record().is_given_up(&key(DO_NOT_DISRUPT)));
     // The key is given up permanently.
     for phase in ["Idle", "Busy", "Idle"] {
-        scene.say(phase);
+        scene.set_owner_phase(phase);
         scene.settle();
         scene.now += SignedDuration::from_secs(86_400);
         scene.memory = None;
@@ -49,45 +49,45 @@ fn what_is_stripped_a_third_time_within_an_hour_is_given_up_with_a_word() {
 
 /// Another client updates the pod constantly, so Belay's patches conflict.
 #[test]
-fn a_removal_whose_mending_was_not_written_counts_once() {
-    let mut scene = Scene::busy_for(60).with(|scene| scene.somebody(&key(DO_NOT_DISRUPT), None));
+fn removal_counts_once_if_restore_fails() {
+    let mut scene = Scene::busy_for(60).with(|scene| scene.external_write(&key(DO_NOT_DISRUPT), None));
     for _ in 0..10 {
         let plan = scene.plan();
-        assert_eq!(in_words(&plan), [["w: patch"]], "the key is restored, not given up");
+        assert_eq!(format_plan(&plan), [["w: patch"]], "the key is restored, not given up");
         let before = scene.memory.take();
-        scene.memory = plan.memory.and_then(|memory| memory.unwritten(before.as_ref()));
+        scene.memory = plan.memory.and_then(|memory| memory.after_failed_patch(before.as_ref()));
         assert_eq!(scene.memory, before);
         bump(&mut scene.pod);
     }
     // Other observations are retained, and the memory of a previous pod is discarded.
-    scene.say("Idle");
+    scene.set_owner_phase("Idle");
     let memory = scene.plan().memory.expect("a debounce");
-    assert_eq!(memory.clone().unwritten(None).and_then(|memory| memory.idle_since), Some(scene.now));
+    assert_eq!(memory.clone().after_failed_patch(None).and_then(|memory| memory.idle_since), Some(scene.now));
     let other = Scene::busy_for(60).with(|scene| {
         scene.pod.uid = "pod-0".into();
-        scene.somebody(&key(DO_NOT_DISRUPT), None);
-        scene.look();
+        scene.external_write(&key(DO_NOT_DISRUPT), None);
+        scene.reconcile_once();
     });
-    assert_eq!(memory.clone().unwritten(other.memory.as_ref()), memory.unwritten(None));
+    assert_eq!(memory.clone().after_failed_patch(other.memory.as_ref()), memory.after_failed_patch(None));
 }
 
 #[test]
-fn what_is_stripped_now_and_then_is_put_back_for_ever() {
-    let mut scene = Scene::of("Busy").with(|scene| scene.rule.max_busy = SignedDuration::from_hours(100));
+fn infrequent_removals_are_always_restored() {
+    let mut scene = Scene::new("Busy").with(|scene| scene.rule.max_busy = SignedDuration::from_hours(100));
     scene.settle();
     for round in 0..50 {
         scene = scene.at(1801 * round);
-        scene.somebody(&key(DO_NOT_DISRUPT), None);
+        scene.external_write(&key(DO_NOT_DISRUPT), None);
         scene.settle();
         assert_eq!(scene.mark(&key(DO_NOT_DISRUPT)), Some("true"), "{round}");
     }
 }
 
 #[test]
-fn what_somebody_changed_is_theirs_with_one_word() {
-    let mut scene = Scene::busy_for(60).with(|scene| scene.somebody(&key(SAFE_TO_EVICT), Some("true")));
-    let plan = scene.look();
-    assert_eq!(in_words(&plan), [["w: patch", "warning: HintConflict"]]);
+fn changed_hint_is_yielded_with_one_event() {
+    let mut scene = Scene::busy_for(60).with(|scene| scene.external_write(&key(SAFE_TO_EVICT), Some("true")));
+    let plan = scene.reconcile_once();
+    assert_eq!(format_plan(&plan), [["w: patch", "warning: HintConflict"]]);
     assert_eq!(plan.yielded, 1);
     let Some(Action::Event(event)) = plan.sequences[0].last() else { panic!("{plan:?}") };
     assert_eq!(
@@ -98,21 +98,21 @@ fn what_somebody_changed_is_theirs_with_one_word() {
     assert_eq!(scene.mark(&key(SAFE_TO_EVICT)), Some("true"));
     assert_quiet(&scene);
     // The key stays yielded when the pod's state changes.
-    scene.say("Idle");
-    scene.look();
+    scene.set_owner_phase("Idle");
+    scene.reconcile_once();
     let mut scene = scene.at(60);
     scene.settle();
-    scene.somebody(&key(SAFE_TO_EVICT), Some("false"));
+    scene.external_write(&key(SAFE_TO_EVICT), Some("false"));
     assert_quiet(&scene);
     // Once the other client removes the key, Belay manages it again.
-    scene.somebody(&key(SAFE_TO_EVICT), None);
+    scene.external_write(&key(SAFE_TO_EVICT), None);
     scene.settle();
     assert_eq!(scene.marks(), FREE);
 }
 
 #[test]
-fn what_was_there_before_is_never_touched() {
-    let mut scene = Scene::of("Busy");
+fn existing_values_are_never_modified() {
+    let mut scene = Scene::new("Busy");
     scene.rule.hints = all_hints();
     for (key, value) in [
         (key(SAFE_TO_EVICT), "true"),
@@ -120,11 +120,11 @@ fn what_was_there_before_is_never_touched() {
         (key(DELETION_COST), "-5"),
         (Key::label(BUSY_LABEL), "maybe"),
     ] {
-        scene.somebody(&key, Some(value));
+        scene.external_write(&key, Some(value));
     }
     let theirs = scene.pod.marks.clone();
     for phase in ["Busy", "Idle", "Done", "Busy"] {
-        scene.say(phase);
+        scene.set_owner_phase(phase);
         scene.settle();
         scene.now += SignedDuration::from_secs(100);
         scene.settle();
@@ -137,11 +137,11 @@ fn what_was_there_before_is_never_touched() {
 
 /// If the record is removed, the current values belong to another client.
 #[test]
-fn values_without_a_record_are_somebody_elses() {
+fn values_without_record_are_foreign() {
     for junk in [None, Some("junk"), Some("[]")] {
         let mut scene = Scene::busy_for(60).with(|scene| {
             scene.pod.managed = junk.map(Into::into);
-            scene.say("Idle");
+            scene.set_owner_phase("Idle");
         });
         let before = scene.marks();
         scene.settle();
@@ -153,11 +153,11 @@ fn values_without_a_record_are_somebody_elses() {
 }
 
 #[test]
-fn a_pod_that_no_rule_governs_any_more_is_left_as_others_made_it() {
+fn unselected_pod_loses_only_belays_hints() {
     let mut scene = Scene::busy_for(60);
-    scene.somebody(&key("example.com/theirs"), Some("x"));
-    scene.somebody(&key(SAFE_TO_EVICT), Some("changed"));
-    scene.somebody(&key(PREFER_NO_EVICTION), None);
+    scene.external_write(&key("example.com/theirs"), Some("x"));
+    scene.external_write(&key(SAFE_TO_EVICT), Some("changed"));
+    scene.external_write(&key(PREFER_NO_EVICTION), None);
     // Other parts of Belay share the record.
     let mut record = scene.record();
     record.insert(key("example.com/of-another-part"), "y".into());
@@ -169,7 +169,7 @@ fn a_pod_that_no_rule_governs_any_more_is_left_as_others_made_it() {
         resource_version: scene.pod.resource_version.to_string(),
     };
     let Some(Action::PatchPod { pod, changes }) =
-        forget(&object, scene.pod.managed.as_deref(), &scene.pod.marks, false)
+        remove_hints(&object, scene.pod.managed.as_deref(), &scene.pod.marks, false)
     else {
         panic!("expected a patch");
     };
@@ -179,11 +179,11 @@ fn a_pod_that_no_rule_governs_any_more_is_left_as_others_made_it() {
     expected.insert(key(MANAGED_ANNOTATION), Some(r#"{"example.com/of-another-part":"y"}"#.to_owned()));
     assert_eq!(changes, expected);
     patch(&mut scene.pod, &changes);
-    assert_eq!(forget(&object, scene.pod.managed.as_deref(), &scene.pod.marks, false), None, "once");
+    assert_eq!(remove_hints(&object, scene.pod.managed.as_deref(), &scene.pod.marks, false), None, "once");
 }
 
 #[test]
-fn where_nothing_is_left_the_record_goes_too() {
+fn empty_record_is_removed() {
     let object = |scene: &Scene| ObjectRef {
         namespace: "ci".into(),
         name: "w".into(),
@@ -194,17 +194,17 @@ fn where_nothing_is_left_the_record_goes_too() {
     let mut scene = Scene::busy_for(60);
     for second in 0..3 {
         scene = scene.at(second);
-        scene.somebody(&key(DO_NOT_DISRUPT), None);
-        scene.look();
+        scene.external_write(&key(DO_NOT_DISRUPT), None);
+        scene.reconcile_once();
     }
-    let forgotten = |scene: &Scene| forget(&object(scene), scene.pod.managed.as_deref(), &scene.pod.marks, false);
+    let forgotten = |scene: &Scene| remove_hints(&object(scene), scene.pod.managed.as_deref(), &scene.pod.marks, false);
     let Some(Action::PatchPod { changes, .. }) = forgotten(&scene) else { panic!("expected a patch") };
     patch(&mut scene.pod, &changes);
     assert_eq!((scene.marks(), scene.pod.managed.clone()), (Vec::new(), None));
     assert_eq!(forgotten(&scene), None);
     // Unrecorded values and an invalid record are not modified.
-    let foreign = Scene::of("Idle").with(|scene| {
-        scene.somebody(&key(SAFE_TO_EVICT), Some("true"));
+    let foreign = Scene::new("Idle").with(|scene| {
+        scene.external_write(&key(SAFE_TO_EVICT), Some("true"));
         scene.pod.managed = Some("junk".into());
     });
     assert_eq!(forgotten(&foreign), None);

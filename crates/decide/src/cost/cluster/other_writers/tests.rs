@@ -3,7 +3,7 @@ use crate::testing::{START, after};
 
 const PERIOD: SignedDuration = SignedDuration::from_mins(10);
 
-fn sign<'a>(pod: &'a str, set: &'a str) -> ForeignWrite<'a> {
+fn foreign_write<'a>(pod: &'a str, set: &'a str) -> ForeignWrite<'a> {
     ForeignWrite { pod, node: Some("n1"), set, replaced_ours: true }
 }
 
@@ -13,14 +13,14 @@ fn note(other_writers: &mut OtherWriters, signs: &[ForeignWrite<'_>], seconds: i
 }
 
 /// Records the writes, with the last one 20 seconds after the others.
-fn come(other_writers: &mut OtherWriters, signs: &[ForeignWrite<'_>], seconds: i64) -> Vec<Scope> {
+fn note_in_two_bursts(other_writers: &mut OtherWriters, signs: &[ForeignWrite<'_>], seconds: i64) -> Vec<Scope> {
     let (last, first) = signs.split_last().expect("there is at least one write");
     assert_eq!(note(other_writers, first, seconds - 20), []);
     note(other_writers, std::slice::from_ref(last), seconds)
 }
 
 #[test]
-fn what_comes_in_one_go_is_an_edit_however_many_pods_it_concerns() {
+fn single_burst_is_a_manual_edit_regardless_of_size() {
     let names: Vec<String> = (0..300).map(|at| format!("pod-{at}")).collect();
     // Period, seconds between writes, and the number of writes after which a controller is detected.
     let minutes = SignedDuration::from_mins(10);
@@ -39,22 +39,22 @@ fn what_comes_in_one_go_is_an_edit_however_many_pods_it_concerns() {
         let stood = names.iter().enumerate().position(|(at, pod)| {
             let now = START + SignedDuration::from_secs_f64(at as f64 * pause);
             other_writers.expire(period, now);
-            !other_writers.note(sign(pod, "web"), period, now).is_empty()
+            !other_writers.note(foreign_write(pod, "web"), period, now).is_empty()
         });
         assert_eq!(stood.map(|at| at + 1), expected, "{period:?}, {pause}");
     }
 }
 
 #[test]
-fn what_concerns_several_workloads_of_a_node_is_no_edit_even_in_one_go() {
-    let signs = [sign("a", "web"), sign("b", "web"), sign("c", "api")];
+fn single_burst_across_workloads_pauses_the_node() {
+    let signs = [foreign_write("a", "web"), foreign_write("b", "web"), foreign_write("c", "api")];
     assert_eq!(note(&mut OtherWriters::default(), &signs, 0), [Scope::Node("n1".into())]);
 }
 
 #[test]
-fn a_second_value_of_theirs_says_that_they_are_at_it_again() {
-    let three = [sign("a", "web"), sign("b", "web"), sign("c", "web")];
-    let again = |pod| ForeignWrite { replaced_ours: false, ..sign(pod, "web") };
+fn rewrite_of_foreign_value_counts_as_second_burst() {
+    let three = [foreign_write("a", "web"), foreign_write("b", "web"), foreign_write("c", "web")];
+    let again = |pod| ForeignWrite { replaced_ours: false, ..foreign_write(pod, "web") };
     let mut other_writers = OtherWriters::default();
     assert_eq!(note(&mut other_writers, &three, 0), []);
     assert_eq!(note(&mut other_writers, &[again("a")], 9), [], "the same burst");
@@ -64,21 +64,21 @@ fn a_second_value_of_theirs_says_that_they_are_at_it_again() {
     assert_eq!(note(&mut other_writers, &three, 0), []);
     other_writers.expire(PERIOD, after(600));
     assert_eq!(note(&mut other_writers, &[again("a")], 600), []);
-    assert!(other_writers.signs.is_empty());
+    assert!(other_writers.writes.is_empty());
 }
 
 #[test]
-fn a_clock_that_is_set_back_makes_nothing_last_longer() {
+fn clock_set_back_does_not_extend_pause() {
     let mut other_writers = OtherWriters::default();
-    let three = [sign("a", "web"), sign("b", "web"), sign("c", "web")];
-    assert_eq!(come(&mut other_writers, &three, 50_000).len(), 1);
+    let three = [foreign_write("a", "web"), foreign_write("b", "web"), foreign_write("c", "web")];
+    assert_eq!(note_in_two_bursts(&mut other_writers, &three, 50_000).len(), 1);
     assert_eq!(other_writers.expire(PERIOD, after(0)), []);
-    assert_eq!(other_writers.next(), Some(after(600)));
+    assert_eq!(other_writers.next_expiry(), Some(after(600)));
     assert_eq!(other_writers.expire(PERIOD, after(600)).len(), 1);
     // An expired pause is not remembered for longer either.
     other_writers.expire(PERIOD, after(-50_000));
     other_writers.expire(PERIOD, after(-50_000 + 1200));
-    assert!(other_writers.scopes.is_empty());
+    assert!(other_writers.pauses.is_empty());
     // Writes far in the future are ignored, but those timestamped slightly ahead by another thread count.
     for (ahead, expected) in [(50_000, 0), (1, 1)] {
         let mut other_writers = OtherWriters::default();
@@ -90,29 +90,33 @@ fn a_clock_that_is_set_back_makes_nothing_last_longer() {
 }
 
 #[test]
-fn three_pods_are_another_controller_and_two_are_an_edit() {
+fn three_pods_indicate_a_controller_but_two_do_not() {
     let node = Scope::Node("n1".into());
     let table: &[(&str, &[ForeignWrite<'_>], Vec<Scope>)] = &[
-        ("two pods", &[sign("a", "web"), sign("b", "api")], vec![]),
-        ("one pod often", &[sign("a", "web"); 5], vec![]),
+        ("two pods", &[foreign_write("a", "web"), foreign_write("b", "api")], vec![]),
+        ("one pod often", &[foreign_write("a", "web"); 5], vec![]),
         (
             "three pods of one set pause the set",
-            &[sign("a", "web"), sign("b", "web"), sign("c", "web")],
+            &[foreign_write("a", "web"), foreign_write("b", "web"), foreign_write("c", "web")],
             vec![Scope::Set("web".into())],
         ),
-        ("three of several sets", &[sign("a", "web"), sign("b", "web"), sign("c", "api")], vec![node.clone()]),
+        (
+            "three of several sets",
+            &[foreign_write("a", "web"), foreign_write("b", "web"), foreign_write("c", "api")],
+            vec![node.clone()],
+        ),
         (
             "foreign values that were never Belay's",
             &[
-                ForeignWrite { replaced_ours: false, ..sign("a", "web") },
-                ForeignWrite { replaced_ours: false, ..sign("b", "web") },
-                ForeignWrite { replaced_ours: false, ..sign("c", "api") },
+                ForeignWrite { replaced_ours: false, ..foreign_write("a", "web") },
+                ForeignWrite { replaced_ours: false, ..foreign_write("b", "web") },
+                ForeignWrite { replaced_ours: false, ..foreign_write("c", "api") },
             ],
             vec![],
         ),
     ];
     for (name, signs, expected) in table {
-        assert_eq!(come(&mut OtherWriters::default(), signs, 0), *expected, "{name}");
+        assert_eq!(note_in_two_bursts(&mut OtherWriters::default(), signs, 0), *expected, "{name}");
     }
 }
 
@@ -120,42 +124,42 @@ fn three_pods_are_another_controller_and_two_are_an_edit() {
 fn edits_far_apart_do_not_add_up() {
     let mut other_writers = OtherWriters::default();
     for (at, pod) in ["a", "b", "c", "d"].into_iter().enumerate() {
-        assert!(note(&mut other_writers, &[sign(pod, "web")], at as i64 * 400).is_empty(), "{pod}");
+        assert!(note(&mut other_writers, &[foreign_write(pod, "web")], at as i64 * 400).is_empty(), "{pod}");
     }
 }
 
 #[test]
-fn it_comes_back_a_while_after_the_last_sign_and_waits_longer_each_time() {
+fn pause_expires_after_last_write_and_doubles() {
     let mut other_writers = OtherWriters::default();
     let web = Scope::Set("web".into());
-    let three = [sign("a", "web"), sign("b", "web"), sign("c", "web")];
-    assert_eq!(come(&mut other_writers, &three, 0), std::slice::from_ref(&web));
+    let three = [foreign_write("a", "web"), foreign_write("b", "web"), foreign_write("c", "web")];
+    assert_eq!(note_in_two_bursts(&mut other_writers, &three, 0), std::slice::from_ref(&web));
     assert_eq!(other_writers.count(), (0, 1));
     // The other controller writes again, this time not over Belay's value.
-    note(&mut other_writers, &[ForeignWrite { replaced_ours: false, ..sign("d", "web") }], 300);
+    note(&mut other_writers, &[ForeignWrite { replaced_ours: false, ..foreign_write("d", "web") }], 300);
     assert!(other_writers.expire(PERIOD, after(600)).is_empty());
-    assert_eq!(other_writers.next(), Some(after(900)));
-    assert_eq!(other_writers.expire(PERIOD, after(900)), [StandDown { scope: web.clone(), until: None }]);
-    assert!(!other_writers.has(&web) && other_writers.expire(PERIOD, after(901)).is_empty(), "reported once");
+    assert_eq!(other_writers.next_expiry(), Some(after(900)));
+    assert_eq!(other_writers.expire(PERIOD, after(900)), [PauseChange { scope: web.clone(), until: None }]);
+    assert!(!other_writers.is_paused(&web) && other_writers.expire(PERIOD, after(901)).is_empty(), "reported once");
     // The other controller is still active, so the pause doubles.
-    assert_eq!(come(&mut other_writers, &three, 1000), std::slice::from_ref(&web));
+    assert_eq!(note_in_two_bursts(&mut other_writers, &three, 1000), std::slice::from_ref(&web));
     assert!(other_writers.expire(PERIOD, after(2199)).is_empty());
     assert_eq!(other_writers.expire(PERIOD, after(2200)).len(), 1);
     // After a quiet time as long as the next pause, the scope is forgotten.
     other_writers.expire(PERIOD, after(2200 + 2400));
-    assert!(other_writers.scopes.is_empty() && other_writers.signs.is_empty());
+    assert!(other_writers.pauses.is_empty() && other_writers.writes.is_empty());
 }
 
 #[test]
-fn a_while_never_grows_beyond_hours() {
+fn pause_length_is_capped() {
     let mut other_writers = OtherWriters::default();
     let mut now = START;
     for _ in 0..20 {
         for pod in ["a", "b", "c"] {
-            now += PAUSE;
-            other_writers.note(sign(pod, "web"), PERIOD, now);
+            now += BURST_GAP;
+            other_writers.note(foreign_write(pod, "web"), PERIOD, now);
         }
-        let until = other_writers.next().expect("Belay is paused");
+        let until = other_writers.next_expiry().expect("Belay is paused");
         assert!(until.duration_since(now) <= SignedDuration::from_hours(11));
         now = until;
         assert_eq!(other_writers.expire(PERIOD, now).len(), 1);

@@ -10,12 +10,12 @@ use super::super::*;
 use crate::action::Action;
 use crate::cost::testing::{node, pod, set};
 use crate::cost::{COST_ANNOTATION, cluster};
-use crate::cost::{CostOwner, Input, Pass, Readiness, Remembered, bind_annotations, pass_remembering, write};
+use crate::cost::{CostOwner, Input, Pass, RankingHistory, Readiness, bind_annotations, pass_with_history, write};
 use crate::ownership::{MANAGED_ANNOTATION, Record, Removals};
 use crate::testing::START;
 use crate::view::PodPhase;
 
-pub(super) const STAND_DOWN: SignedDuration = SignedDuration::from_mins(10);
+pub(super) const PAUSE_PERIOD: SignedDuration = SignedDuration::from_mins(10);
 
 /// The key of an object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -191,7 +191,7 @@ impl Api {
     }
 
     /// Returns the pod as the watch would deliver it now, without an expired hold.
-    fn told(&self, known: &KnownPod) -> KnownPod {
+    fn observed(&self, known: &KnownPod) -> KnownPod {
         let mut known = known.clone();
         if known.hold_until.is_some_and(|until| until <= self.now) {
             known.hold_until = None;
@@ -201,7 +201,7 @@ impl Api {
     }
 
     /// Delivers an object's current state or its deletion to `cluster`.
-    pub(super) fn tell(&self, cluster: &mut Cluster, object: &Object) {
+    pub(super) fn sync(&self, cluster: &mut Cluster, object: &Object) {
         match object {
             Object::Node(name) => match self.nodes.get(name) {
                 Some(facts) => cluster.put_node(facts.clone()),
@@ -224,19 +224,19 @@ impl Api {
                 None => cluster.remove_budget(&name.0, &name.1),
             },
             Object::Pod(name) => match self.pods.get(name) {
-                Some(known) => cluster.put_pod(self.told(known), self.now),
+                Some(known) => cluster.put_pod(self.observed(known), self.now),
                 None => cluster.remove_pod(&name.0, &name.1),
             },
         }
     }
 
-    pub(super) fn tell_pod(&self, cluster: &mut Cluster, name: &PodName) {
-        self.tell(cluster, &Object::Pod(name.clone()));
+    pub(super) fn sync_pod(&self, cluster: &mut Cluster, name: &PodName) {
+        self.sync(cluster, &Object::Pod(name.clone()));
     }
 
-    pub(super) fn tell_all(&self, cluster: &mut Cluster) {
+    pub(super) fn sync_all(&self, cluster: &mut Cluster) {
         for object in self.objects() {
-            self.tell(cluster, &object);
+            self.sync(cluster, &object);
         }
     }
 
@@ -252,16 +252,16 @@ impl Api {
             cluster.remove_pod(namespace, name);
         }
         for object in self.objects() {
-            if !matches!(&object, Object::Pod(name) if cluster.is_up_to_date(&self.told(&self.pods[name]))) {
-                self.tell(cluster, &object);
+            if !matches!(&object, Object::Pod(name) if cluster.is_up_to_date(&self.observed(&self.pods[name]))) {
+                self.sync(cluster, &object);
             }
         }
     }
 
     /// Creates a cluster that has received all objects.
     pub(super) fn cluster(&self) -> Cluster {
-        let mut cluster = Cluster::new(self.options.clone(), STAND_DOWN);
-        self.tell_all(&mut cluster);
+        let mut cluster = Cluster::new(self.options.clone(), PAUSE_PERIOD);
+        self.sync_all(&mut cluster);
         cluster
     }
 
@@ -299,14 +299,14 @@ impl Api {
             }
             for name in asking {
                 self.perform(cluster, &name);
-                self.tell_pod(cluster, &name);
+                self.sync_pod(cluster, &name);
             }
         }
         panic!("writes did not converge: {:?}", cluster.pending_writes());
     }
 
     /// Returns the merged nodes, given that Belay is paused in the scopes `down`.
-    fn composed(&self, down: &BTreeSet<Scope>) -> Nodes {
+    fn merged_nodes(&self, down: &BTreeSet<Scope>) -> Nodes {
         let mut nodes = Nodes::new();
         for (name, told) in &self.nodes {
             let mut facts = told.clone();
@@ -316,9 +316,9 @@ impl Api {
             }
             let unnamed = facts.pool.as_ref().filter(|pool| !self.options.pools.iter().any(|all| all.contains(*pool)));
             if facts.keep.is_none() && unnamed.is_some_and(|pool| self.pools.get(pool) == Some(&true)) {
-                facts.keep = Some(Keep::ConsolidationOff);
+                facts.keep = Some(KeepReason::ConsolidationOff);
             }
-            facts.stood_down = down.contains(&Scope::Node(name.clone()));
+            facts.paused = down.contains(&Scope::Node(name.clone()));
             nodes.insert(name.clone(), facts);
         }
         nodes
@@ -349,30 +349,30 @@ impl Api {
     }
 
     /// Computes everything from scratch, and returns the pod names in the same order. `cluster` supplies skip reasons.
-    pub(super) fn scratch(
+    pub(super) fn compute_from_scratch(
         &self,
         cluster: &Cluster,
         down: &BTreeSet<Scope>,
-        remembered: Remembered<'_>,
+        remembered: RankingHistory<'_>,
     ) -> (Pass, Vec<PodName>) {
-        let nodes = self.composed(down);
+        let nodes = self.merged_nodes(down);
         let names: Vec<PodName> = self.pods.keys().cloned().collect();
         let pods: Vec<CostPod> = self
             .pods
             .values()
-            .map(|known| CostPod { blocked_since: self.blocked(known), ..self.told(known).pod })
+            .map(|known| CostPod { blocked_since: self.blocked(known), ..self.observed(known).pod })
             .collect();
         let sets: Vec<SetView> = self
             .sets
             .values()
             .map(|known| SetView {
-                stood_down: down.contains(&Scope::Set(known.set.uid.clone())),
+                paused: down.contains(&Scope::Set(known.set.uid.clone())),
                 skip_reason: cluster.set(&known.set.uid).and_then(|set| set.skip_reason),
                 ..known.set.clone()
             })
             .collect();
         let input = Input { nodes: &nodes, pods: &pods, sets: &sets, options: &self.options, now: self.now };
-        (pass_remembering(&input, remembered), names)
+        (pass_with_history(&input, remembered), names)
     }
 }
 

@@ -5,20 +5,20 @@ use jiff::SignedDuration;
 use super::super::*;
 use super::api::*;
 use crate::cost::CostOwner;
-use crate::cost::testing::{HOSTNAME, ZONE, over};
+use crate::cost::testing::{HOSTNAME, ZONE, spread_constraint};
 
 /// Creates three zones with one node each, and a ReplicaSet that is spread over them.
 fn zones() -> (Api, Cluster) {
     let mut api = Api::new(Options::default()).with_nodes(&[("a1", "a"), ("b1", "b"), ("c1", "c")]);
     api = api.with_set("web", &[]);
-    api.set("web").constraints = vec![over(ZONE, 1)];
+    api.set("web").constraints = vec![spread_constraint(ZONE, 1)];
     let mut cluster = api.cluster();
     cluster.reconcile(api.now);
     (api, cluster)
 }
 
 /// Simulates the webhook admitting a binding.
-fn answer(api: &mut Api, cluster: &mut Cluster, name: &PodName, node: &str) -> Option<i32> {
+fn admit_binding(api: &mut Api, cluster: &mut Cluster, name: &PodName, node: &str) -> Option<i32> {
     let coming = api.pods[name].pod.clone();
     let value = cluster.value_at_bind(&coming, node, api.now);
     cluster.assume(&coming, node, value, api.now);
@@ -27,29 +27,29 @@ fn answer(api: &mut Api, cluster: &mut Cluster, name: &PodName, node: &str) -> O
 }
 
 #[test]
-fn of_a_burst_that_is_bound_before_any_is_seen_bound_none_asks_for_a_write() {
+fn burst_bound_before_any_is_observed_needs_no_writes() {
     for (label, is_seen) in [("seen as it was created", true), ("not seen at all", false)] {
         let (mut api, mut cluster) = zones();
         let names: Vec<PodName> = (0..30).map(|_| api.create("web")).collect();
         for name in names.iter().filter(|_| is_seen) {
-            api.tell_pod(&mut cluster, name);
+            api.sync_pod(&mut cluster, name);
         }
         cluster.reconcile(api.now);
         let values: BTreeSet<_> = names
             .iter()
             .zip(["a1", "b1", "c1"].into_iter().cycle())
-            .map(|(name, node)| answer(&mut api, &mut cluster, name, node).expect("spread pods get a value"))
+            .map(|(name, node)| admit_binding(&mut api, &mut cluster, name, node).expect("spread pods get a value"))
             .collect();
         assert!(values.len() > 20, "{label}: each height has its own values: {values:?}");
         for name in names.iter().rev() {
-            api.tell_pod(&mut cluster, name);
+            api.sync_pod(&mut cluster, name);
         }
         cluster.reconcile(api.now);
         assert_eq!(cluster.pending_writes(), BTreeSet::new(), "{label}");
         assert!(cluster.assumed.is_empty(), "{label}: all were seen");
         for name in &names {
             api.serve(name);
-            api.tell_pod(&mut cluster, name);
+            api.sync_pod(&mut cluster, name);
         }
         for minutes in [0, 5, 10, 15] {
             api.now += SignedDuration::from_mins(minutes);
@@ -60,16 +60,16 @@ fn of_a_burst_that_is_bound_before_any_is_seen_bound_none_asks_for_a_write() {
 }
 
 #[test]
-fn a_burst_that_is_seen_while_it_is_bound_costs_nothing_either() {
+fn burst_observed_while_binding_needs_no_writes() {
     let (mut api, mut cluster) = zones();
     let names: Vec<PodName> = (0..30).map(|_| api.create("web")).collect();
     let mut lagging = std::collections::VecDeque::new();
     for (at, (name, node)) in names.iter().zip(["a1", "b1", "c1"].into_iter().cycle()).enumerate() {
-        answer(&mut api, &mut cluster, name, node);
+        admit_binding(&mut api, &mut cluster, name, node);
         lagging.push_back(name.clone());
         while lagging.len() > at % 5 {
             let seen = lagging.pop_front().expect("it is not empty");
-            api.tell_pod(&mut cluster, &seen);
+            api.sync_pod(&mut cluster, &seen);
         }
         cluster.reconcile(api.now);
         assert_eq!(cluster.pending_writes(), BTreeSet::new(), "after {name:?}");
@@ -77,11 +77,11 @@ fn a_burst_that_is_seen_while_it_is_bound_costs_nothing_either() {
 }
 
 #[test]
-fn a_bind_that_failed_is_forgotten() {
+fn failed_binding_expires() {
     let (mut api, mut cluster) = zones();
     let (failed, next) = (api.create("web"), api.create("web"));
     for name in [&failed, &next] {
-        api.tell_pod(&mut cluster, name);
+        api.sync_pod(&mut cluster, name);
     }
     let coming = |name: &PodName| api.pods[name].pod.clone();
     let first = cluster.value_at_bind(&coming(&failed), "a1", api.now);
@@ -101,19 +101,19 @@ fn a_bind_that_failed_is_forgotten() {
 }
 
 #[test]
-fn a_bind_is_forgotten_with_its_pod() {
+fn assumed_binding_is_removed_with_its_pod() {
     let (mut api, mut cluster) = zones();
     for is_seen in [true, false] {
         let (gone, next) = (api.create("web"), api.create("web"));
         if is_seen {
-            api.tell_pod(&mut cluster, &gone);
+            api.sync_pod(&mut cluster, &gone);
         }
         let alone = cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now);
-        answer(&mut api, &mut cluster, &gone, "a1");
+        admit_binding(&mut api, &mut cluster, &gone, "a1");
         assert!(cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now) < alone);
         // The pod is observed as bound and then deleted, or only as deleted.
         if !is_seen {
-            api.tell_pod(&mut cluster, &gone);
+            api.sync_pod(&mut cluster, &gone);
         }
         cluster.remove_pod(&gone.0, &gone.1);
         assert!(cluster.assumed.is_empty());
@@ -123,11 +123,11 @@ fn a_bind_is_forgotten_with_its_pod() {
 }
 
 #[test]
-fn an_answer_for_a_pod_that_is_seen_bound_says_nothing_more() {
+fn assumption_is_ignored_for_pod_observed_as_bound() {
     let (mut api, mut cluster) = zones();
     let (bound, next) = (api.create("web"), api.create("web"));
-    answer(&mut api, &mut cluster, &bound, "a1");
-    api.tell_pod(&mut cluster, &bound);
+    admit_binding(&mut api, &mut cluster, &bound, "a1");
+    api.sync_pod(&mut cluster, &bound);
     let expected = cluster.value_at_bind(&api.pods[&next].pod, "b1", api.now);
     // A second scheduler sends a late binding, which the API server will reject.
     let late = CostPod { node: None, ..api.pods[&bound].pod.clone() };
@@ -136,10 +136,10 @@ fn an_answer_for_a_pod_that_is_seen_bound_says_nothing_more() {
 }
 
 #[test]
-fn a_value_at_bind_is_never_put_over_somebody_elses() {
+fn binding_never_overwrites_foreign_value() {
     let (mut api, mut cluster) = zones();
     let name = api.create("web");
-    api.tell_pod(&mut cluster, &name);
+    api.sync_pod(&mut cluster, &name);
     let coming = |cost_owner| CostPod { cost_owner, ..api.pods[&name].pod.clone() };
     let table = [
         (CostOwner::Absent, true),
@@ -159,17 +159,17 @@ fn a_value_at_bind_is_never_put_over_somebody_elses() {
 }
 
 #[test]
-fn a_pod_that_is_bound_gets_its_nodes_rank_and_needs_no_write_after() {
+fn bound_pod_gets_node_rank_and_needs_no_later_write() {
     let mut api = Api::new(Options::default()).with_nodes(&[("a1", "a"), ("a2", "a"), ("b1", "b")]);
     api = api.with_set("web", &[("a1", 3), ("a2", 1)]);
-    api.node("b1").keep = Some(Keep::DoNotDisrupt);
+    api.node("b1").keep = Some(KeepReason::DoNotDisrupt);
     let mut cluster = api.cluster();
     api.settle(&mut cluster);
     for node in ["a1", "a2", "b1"] {
         let name = api.create("web");
-        let value = answer(&mut api, &mut cluster, &name, node);
+        let value = admit_binding(&mut api, &mut cluster, &name, node);
         assert_eq!(value, cluster.ranking().rank_of(node), "{node}");
-        api.tell_pod(&mut cluster, &name);
+        api.sync_pod(&mut cluster, &name);
         cluster.reconcile(api.now);
         assert_eq!(cluster.pending_writes(), BTreeSet::new(), "{node}");
     }
@@ -177,43 +177,43 @@ fn a_pod_that_is_bound_gets_its_nodes_rank_and_needs_no_write_after() {
 }
 
 #[test]
-fn an_assumed_pod_of_another_set_is_no_sibling() {
+fn assumed_pod_of_another_set_is_ignored() {
     let (mut api, mut cluster) = zones();
     api = api.with_set("api", &[]);
-    api.set("api").constraints = vec![over(ZONE, 1), over(HOSTNAME, 1)];
-    api.tell_all(&mut cluster);
+    api.set("api").constraints = vec![spread_constraint(ZONE, 1), spread_constraint(HOSTNAME, 1)];
+    api.sync_all(&mut cluster);
     let (web, other) = (api.create("web"), api.create("api"));
     let alone = cluster.value_at_bind(&api.pods[&web].pod, "a1", api.now);
-    answer(&mut api, &mut cluster, &other, "a1");
+    admit_binding(&mut api, &mut cluster, &other, "a1");
     assert_eq!(cluster.value_at_bind(&api.pods[&web].pod, "a1", api.now), alone);
 }
 
 #[test]
-fn a_bind_is_believed_while_the_pod_is_still_seen_without_a_node() {
+fn binding_is_assumed_while_pod_is_observed_unbound() {
     let (mut api, mut cluster) = zones();
     let (coming, next) = (api.create("web"), api.create("web"));
     let alone = cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now);
     let mut seen = api.clone();
-    answer(&mut api, &mut cluster, &coming, "a1");
+    admit_binding(&mut api, &mut cluster, &coming, "a1");
     let after_it = cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now);
     assert!(after_it < alone);
     // The pod's status was updated in the meantime, and the watch delivers that update first.
-    seen.tell_pod(&mut cluster, &coming);
+    seen.sync_pod(&mut cluster, &coming);
     seen.change(&coming, |_| {});
-    seen.tell_pod(&mut cluster, &coming);
+    seen.sync_pod(&mut cluster, &coming);
     assert_eq!(cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now), after_it);
-    api.tell_pod(&mut cluster, &coming);
+    api.sync_pod(&mut cluster, &coming);
     assert_eq!(cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now), after_it, "a bound pod is counted once");
 }
 
 #[test]
-fn pods_that_are_still_to_be_written_are_not_placed_for_the_sake_of_one_that_is_bound() {
+fn binding_ignores_pods_awaiting_their_first_value() {
     let (mut api, mut cluster) = zones();
     // These pods are bound while the webhook is unavailable.
     for (at, node) in ["a1", "b1", "c1"].into_iter().cycle().take(30).enumerate() {
         let name = api.create("web");
         api.bind(&name, node, None);
-        api.tell_pod(&mut cluster, &name);
+        api.sync_pod(&mut cluster, &name);
         assert_eq!(api.pods.len(), at + 1);
     }
     let coming = api.create("web");
@@ -223,15 +223,15 @@ fn pods_that_are_still_to_be_written_are_not_placed_for_the_sake_of_one_that_is_
 }
 
 #[test]
-fn a_pod_that_waited_long_for_a_node_gets_its_value_all_the_same() {
+fn long_pending_pod_gets_value_at_bind() {
     let (mut api, mut cluster) = zones();
     let name = api.create("web");
-    api.tell_pod(&mut cluster, &name);
+    api.sync_pod(&mut cluster, &name);
     api.now += SignedDuration::from_hours(1);
     cluster.reconcile(api.now);
-    assert!(answer(&mut api, &mut cluster, &name, "a1").is_some());
+    assert!(admit_binding(&mut api, &mut cluster, &name, "a1").is_some());
     // The next binding accounts for this pod, although it has not been observed as bound.
     let (first, second) = (name, api.create("web"));
-    let other = answer(&mut api, &mut cluster, &second, "a1").expect("spread pods get a value");
+    let other = admit_binding(&mut api, &mut cluster, &second, "a1").expect("spread pods get a value");
     assert_ne!(api.pods[&first].pod.cost_owner, CostOwner::Ours(other));
 }

@@ -8,17 +8,17 @@ use crate::cost::{PodHold, Protection, Readiness, Verdict};
 use crate::testing::after;
 use crate::view::PodPhase;
 
-type Bend<'a> = &'a dyn Fn(&mut Api);
+type Mutation<'a> = &'a dyn Fn(&mut Api);
 
 #[test]
-fn a_pod_is_blocked_as_kubernetes_refuses_its_eviction() {
+fn pod_is_blocked_when_kubernetes_would_deny_eviction() {
     let used_up = |api: &mut Api, name: &str| {
         let created = after(-1000);
         let budget = Budget { exhausted_since: Some(after(-900)), created, ..budget(name, ("app", "web")) };
         api.budgets.insert(shop(name), budget);
     };
     let pod = |api: &mut Api, bend: fn(&mut CostPod)| api.change(&shop("web-001"), |known| bend(&mut known.pod));
-    let table: [(&str, Option<i64>, Bend<'_>); 14] = [
+    let table: [(&str, Option<i64>, Mutation<'_>); 14] = [
         ("no budget", None, &|_| {}),
         ("a budget that allows the eviction", None, &|api| {
             api.budgets.insert(shop("web"), budget("web", ("app", "web")));
@@ -82,9 +82,9 @@ fn a_pod_is_blocked_as_kubernetes_refuses_its_eviction() {
         let blocked = |cluster: &Cluster| cluster.pods_of("web-set")[0].0.pod.blocked_since;
         assert_eq!(blocked(&api.cluster()), expected.map(after), "{name}");
         // The budgets arrive after the pod, and are then removed.
-        let mut cluster = Cluster::new(api.options.clone(), STAND_DOWN);
+        let mut cluster = Cluster::new(api.options.clone(), PAUSE_PERIOD);
         for object in api.objects().iter().rev() {
-            api.tell(&mut cluster, object);
+            api.sync(&mut cluster, object);
         }
         assert_eq!(blocked(&cluster), expected.map(after), "{name}, pods first");
         cluster.retain_budgets(&HashSet::new());
@@ -93,7 +93,7 @@ fn a_pod_is_blocked_as_kubernetes_refuses_its_eviction() {
 }
 
 #[test]
-fn a_budget_that_changes_is_read_anew() {
+fn changed_budget_is_reevaluated() {
     let mut api = Api::new(Options::default()).with_nodes(&[("a1", "a")]).with_set("web", &[("a1", 1)]);
     api.change(&shop("web-001"), |known| known.pod.readiness = Readiness::NotReady(None));
     let mut cluster = api.cluster();
@@ -115,13 +115,13 @@ fn a_budget_that_changes_is_read_anew() {
 }
 
 #[test]
-fn a_budget_that_is_used_up_for_a_moment_takes_no_rank_away_and_for_long_it_does() {
+fn exhausted_budget_removes_rank_only_after_settle() {
     let (mut api, mut cluster) = one_node();
     api.settle(&mut cluster);
     let rank = cluster.ranking().rank_of("a1");
     assert!(rank.is_some());
     api.budgets.insert(shop("web"), Budget { exhausted_since: Some(api.now), ..budget("web", ("app", "web")) });
-    api.tell_all(&mut cluster);
+    api.sync_all(&mut cluster);
     cluster.reconcile(api.now);
     assert_eq!(cluster.ranking().rank_of("a1"), rank);
     api.now = cluster.next_reconcile(api.now);
@@ -135,7 +135,7 @@ fn a_budget_that_is_used_up_for_a_moment_takes_no_rank_away_and_for_long_it_does
 }
 
 #[test]
-fn a_budget_that_selects_others_from_now_on_counts_for_them() {
+fn changed_selector_applies_to_newly_selected_pods() {
     let mut api = Api::new(Options::default()).with_nodes(&[("a1", "a"), ("b1", "b")]);
     api = api.with_set("web", &[("a1", 1)]).with_set("api", &[("b1", 1)]);
     let of = |app| Budget { exhausted_since: Some(after(-900)), ..budget("one", ("app", app)) };
@@ -157,7 +157,7 @@ fn a_budget_that_selects_others_from_now_on_counts_for_them() {
     }
     // A pod gains the label.
     api.change(&shop("web-001"), |known| known.labels = labels(&[("app", "api")]));
-    api.tell_pod(&mut cluster, &shop("web-001"));
+    api.sync_pod(&mut cluster, &shop("web-001"));
     assert_eq!(protected(&mut cluster), ["a1", "b1"]);
     cluster.remove_budget("shop", "one");
     assert_eq!(protected(&mut cluster), Vec::<String>::new());
@@ -168,13 +168,13 @@ fn is_held(cluster: &Cluster) -> bool {
 }
 
 #[test]
-fn a_hold_that_runs_out_ceases_at_the_next_look_at_everything() {
+fn expired_hold_clears_at_next_full_reconcile() {
     let (mut api, mut cluster) = one_node();
     api.change(&shop("web-001"), |known| {
         known.pod.hold = Some(PodHold::DoNotDisrupt);
         known.hold_until = Some(after(400));
     });
-    api.tell_all(&mut cluster);
+    api.sync_all(&mut cluster);
     let mut held = |seconds| {
         cluster.reconcile(after(seconds));
         is_held(&cluster)
@@ -182,7 +182,7 @@ fn a_hold_that_runs_out_ceases_at_the_next_look_at_everything() {
     assert_eq!([0, 300, 599, 600, 601].map(&mut held), [true, true, true, false, false]);
     // The watch delivers the pod again, now without the hold.
     api.now = after(601);
-    api.tell_all(&mut cluster);
+    api.sync_all(&mut cluster);
     assert_eq!(cluster.reconcile(api.now).ranked, None);
     // A longer hold, and one that never expires.
     for until in [Some(after(900)), None] {
@@ -190,7 +190,7 @@ fn a_hold_that_runs_out_ceases_at_the_next_look_at_everything() {
             known.pod.hold = Some(PodHold::DoNotDisrupt);
             known.hold_until = until;
         });
-        api.tell_all(&mut cluster);
+        api.sync_all(&mut cluster);
         api.now += SignedDuration::from_mins(5);
         cluster.reconcile(api.now);
         assert_eq!(is_held(&cluster), until.is_none_or(|until| until > api.now));
@@ -198,14 +198,14 @@ fn a_hold_that_runs_out_ceases_at_the_next_look_at_everything() {
 }
 
 #[test]
-fn a_hold_that_is_made_longer_lasts_longer() {
+fn extended_hold_expires_later() {
     let (mut api, mut cluster) = one_node();
     for until in [400, 1000] {
         api.change(&shop("web-001"), |known| {
             known.pod.hold = Some(PodHold::DoNotDisrupt);
             known.hold_until = Some(after(until));
         });
-        api.tell_all(&mut cluster);
+        api.sync_all(&mut cluster);
         cluster.reconcile(api.now);
     }
     let held = [600, 900, 1200].map(|seconds| {
@@ -216,14 +216,14 @@ fn a_hold_that_is_made_longer_lasts_longer() {
 }
 
 #[test]
-fn a_pod_that_is_listed_as_it_was_is_up_to_date_though_a_budget_blocks_it() {
+fn unchanged_pod_is_up_to_date_even_if_blocked() {
     let (mut api, mut cluster) = one_node();
     let name = shop("web-001");
     assert!(!cluster.is_up_to_date(api.pod(&name)), "it has yet to get its value");
     api.settle(&mut cluster);
     for exhausted_since in [None, Some(after(-900))] {
         api.budgets.insert(shop("web"), Budget { exhausted_since, ..budget("web", ("app", "web")) });
-        api.tell_all(&mut cluster);
+        api.sync_all(&mut cluster);
         assert!(cluster.is_up_to_date(api.pod(&name)), "{exhausted_since:?}");
         api.change(&name, |known| known.pod.restarts += 1);
         assert!(!cluster.is_up_to_date(api.pod(&name)), "{exhausted_since:?}");

@@ -8,8 +8,8 @@ use proptest::prelude::*;
 use super::super::*;
 use super::api::*;
 use super::steps::*;
-use crate::cost::testing::{ZONE, node, over, set};
-use crate::cost::{Occupancy, Readiness, Remembered};
+use crate::cost::testing::{ZONE, node, set, spread_constraint};
+use crate::cost::{Occupancy, RankingHistory, Readiness};
 use crate::testing::runner;
 
 fn options() -> impl Strategy<Value = Options> {
@@ -33,13 +33,13 @@ struct History {
     api: Api,
     cluster: Cluster,
     /// Changes not yet delivered to the cluster.
-    untold: Vec<Object>,
+    undelivered: Vec<Object>,
     /// The scopes that the cluster reported as paused.
-    down: BTreeSet<Scope>,
+    paused: BTreeSet<Scope>,
     /// Whether the last full reconcile ran at the current time, so that time cannot cause a difference.
     exact: bool,
     /// The pending writes at the last reconcile.
-    asked: BTreeMap<PodName, (Box<str>, Option<i32>)>,
+    pending: BTreeMap<PodName, (Box<str>, Option<i32>)>,
     /// The desired values at the last reconcile, by pod UID.
     desired: BTreeMap<Arc<str>, Option<i32>>,
     order: Vec<String>,
@@ -48,20 +48,20 @@ struct History {
 }
 
 impl History {
-    fn of(options: Options) -> Self {
+    fn new(options: Options) -> Self {
         let mut api = Api::new(options.clone());
         for at in 0..NODES - 2 {
             api.nodes.insert(node_name(at), pooled(node(&node_name(at), ZONES[at % 3]), Some(at % 2)));
         }
         for at in 0..SETS {
-            let constraints = if at % 2 == 0 { vec![] } else { vec![over(ZONE, 1)] };
+            let constraints = if at % 2 == 0 { vec![] } else { vec![spread_constraint(ZONE, 1)] };
             api = api.with_set(&set_name(at), &[("n0", 1), ("n1", 1)]);
             api.set(&set_name(at)).constraints = constraints;
         }
-        let cluster = Cluster::new(options, STAND_DOWN);
+        let cluster = Cluster::new(options, PAUSE_PERIOD);
         let untold = api.objects().into_iter().collect();
         let (down, asked, desired, order, last) = Default::default();
-        Self { api, cluster, untold, down, exact: true, asked, desired, order, last }
+        Self { api, cluster, undelivered: untold, paused: down, exact: true, pending: asked, desired, order, last }
     }
 
     fn pod(&self, at: usize) -> Option<PodName> {
@@ -72,14 +72,14 @@ impl History {
     fn on_pod(&mut self, at: usize, bend: impl FnOnce(&mut KnownPod)) {
         if let Some(name) = self.pod(at) {
             self.api.change(&name, bend);
-            self.untold.push(Object::Pod(name));
+            self.undelivered.push(Object::Pod(name));
         }
     }
 
     fn on_node(&mut self, at: usize, bend: impl FnOnce(&mut NodeFacts)) {
         if let Some(facts) = self.api.nodes.get_mut(&node_name(at)) {
             bend(facts);
-            self.untold.push(Object::Node(node_name(at)));
+            self.undelivered.push(Object::Node(node_name(at)));
         }
     }
 
@@ -87,7 +87,7 @@ impl History {
         let uid: Arc<str> = format!("{}-set", set_name(at)).into();
         let fresh = || KnownSet { set: set(&set_name(at), 20), deployment: None };
         bend(&mut self.api.sets.entry(uid.clone()).or_insert_with(fresh).set);
-        self.untold.push(Object::Set(uid));
+        self.undelivered.push(Object::Set(uid));
     }
 
     fn step(&mut self, step: Step) {
@@ -102,7 +102,7 @@ impl History {
             | Step::Restart { .. }
             | Step::End { .. }
             | Step::Delete { .. }
-            | Step::Replace { .. } => self.live(step),
+            | Step::Replace { .. } => self.apply_pod_step(step),
             Step::Own { pod, set } => {
                 self.on_pod(pod, |known| known.pod.set = set.map(|at| format!("{}-set", set_name(at)).into()));
             }
@@ -122,7 +122,7 @@ impl History {
                 let managed = known.managed.take().filter(|_| !record);
                 annotate(known, None, managed.as_deref());
             }),
-            Step::Prefer { pod, priority } => self.on_pod(pod, |known| known.pod.priority = priority),
+            Step::SetPriority { pod, priority } => self.on_pod(pod, |known| known.pod.priority = priority),
             Step::Touch { pod } => self.on_pod(pod, |_| {}),
             Step::Write { which } => self.write(which),
             Step::WriteAll => (0..self.cluster.pending_writes().len()).for_each(|at| self.write(at)),
@@ -140,24 +140,24 @@ impl History {
                 self.reconcile(0);
             }
             Step::Relist => {
-                self.untold.clear();
+                self.undelivered.clear();
                 self.api.relist(&mut self.cluster);
             }
-            other => self.around(other),
+            other => self.apply_object_step(other),
         }
     }
 
     /// Applies a pod lifecycle step.
-    fn live(&mut self, step: Step) {
+    fn apply_pod_step(&mut self, step: Step) {
         let now = self.api.now;
         match step {
             Step::Create { set } => {
                 let name = self.api.create(&set_name(set));
-                self.untold.push(Object::Pod(name));
+                self.undelivered.push(Object::Pod(name));
             }
             Step::Run { set, node } => {
                 let name = self.api.run(&set_name(set), &node_name(node));
-                self.untold.push(Object::Pod(name));
+                self.undelivered.push(Object::Pod(name));
             }
             Step::Bind { pod, node, valued } => {
                 let unbound = self.api.pods.iter().filter(|(_, known)| known.pod.node.is_none());
@@ -170,13 +170,13 @@ impl History {
                     self.cluster.assume(&coming, &node, value, now);
                 }
                 self.api.bind(&name, &node, value);
-                self.untold.push(Object::Pod(name));
+                self.undelivered.push(Object::Pod(name));
             }
             Step::Serve { pod } => {
                 let Some(name) = self.pod(pod) else { return };
                 if self.api.pods[&name].pod.node.is_some() {
                     self.api.serve(&name);
-                    self.untold.push(Object::Pod(name));
+                    self.undelivered.push(Object::Pod(name));
                 }
             }
             Step::Fail { pod, phase } => self.on_pod(pod, |known| known.pod.phase = phase),
@@ -188,7 +188,7 @@ impl History {
             Step::Delete { pod } => {
                 if let Some(name) = self.pod(pod) {
                     self.api.pods.remove(&name);
-                    self.untold.push(Object::Pod(name));
+                    self.undelivered.push(Object::Pod(name));
                 }
             }
             Step::Replace { pod } => self.on_pod(pod, |known| {
@@ -201,18 +201,18 @@ impl History {
     }
 
     /// Applies a step to an object other than a pod.
-    fn around(&mut self, step: Step) {
+    fn apply_object_step(&mut self, step: Step) {
         let now = self.api.now;
         match step {
-            Step::Come { node: at, zone, minutes } => {
+            Step::AddNode { node: at, zone, minutes } => {
                 let created = now - SignedDuration::from_mins(minutes);
                 let facts = NodeFacts { created, ..node(&node_name(at), ZONES[zone]) };
                 self.api.nodes.insert(node_name(at), pooled(facts, Some(at % 2)));
-                self.untold.push(Object::Node(node_name(at)));
+                self.undelivered.push(Object::Node(node_name(at)));
             }
-            Step::Go { node } => {
+            Step::RemoveNode { node } => {
                 self.api.nodes.remove(&node_name(node));
-                self.untold.push(Object::Node(node_name(node)));
+                self.undelivered.push(Object::Node(node_name(node)));
             }
             Step::Cordon { node, cordoned } => self.on_node(node, |facts| facts.node.unschedulable = cordoned),
             Step::Keep { node, keep } => self.on_node(node, |facts| facts.keep = keep),
@@ -225,20 +225,20 @@ impl History {
                 let name: Arc<str> = format!("c{claim}").into();
                 let known = Claim { name: name.clone(), node: node.map(node_name), leaving, drifted };
                 self.api.claims.insert(name.clone(), known);
-                self.untold.push(Object::Claim(name));
+                self.undelivered.push(Object::Claim(name));
             }
-            Step::Unclaim { claim } => {
+            Step::RemoveClaim { claim } => {
                 let name: Arc<str> = format!("c{claim}").into();
                 self.api.claims.remove(&name);
-                self.untold.push(Object::Claim(name));
+                self.undelivered.push(Object::Claim(name));
             }
-            Step::Still { pool, still } => {
+            Step::DisableConsolidation { pool, still } => {
                 let name: Box<str> = format!("p{pool}").into();
                 match still {
                     Some(still) => drop(self.api.pools.insert(name.clone(), still)),
                     None => drop(self.api.pools.remove(&name)),
                 }
-                self.untold.push(Object::Pool(name));
+                self.undelivered.push(Object::Pool(name));
             }
             Step::Budget { budget: at, app, exhausted, lets_unready_go, created } => {
                 let name = shop(&format!("b{at}"));
@@ -249,19 +249,19 @@ impl History {
                     ..budget(&name.1, ("app", &set_name(app)))
                 };
                 self.api.budgets.insert(name.clone(), budget);
-                self.untold.push(Object::Budget(name));
+                self.undelivered.push(Object::Budget(name));
             }
-            Step::Unbudget { budget } => {
+            Step::RemoveBudget { budget } => {
                 let name = shop(&format!("b{budget}"));
                 self.api.budgets.remove(&name);
-                self.untold.push(Object::Budget(name));
+                self.undelivered.push(Object::Budget(name));
             }
             Step::Scale { set, replicas } => self.on_set(set, |set| set.replicas = replicas),
             Step::Constrain { set, constraints } => self.on_set(set, |set| set.constraints = constraints),
-            Step::Forget { set } => {
+            Step::RemoveSet { set } => {
                 let uid: Arc<str> = format!("{}-set", set_name(set)).into();
                 self.api.sets.remove(&uid);
-                self.untold.push(Object::Set(uid));
+                self.undelivered.push(Object::Set(uid));
             }
             other => panic!("not an object step: {other:?}"),
         }
@@ -272,29 +272,29 @@ impl History {
         let asking = self.cluster.pending_writes();
         let Some(name) = which.checked_rem(asking.len()).and_then(|at| asking.into_iter().nth(at)) else { return };
         if self.api.perform(&self.cluster, &name) {
-            self.untold.push(Object::Pod(name));
+            self.undelivered.push(Object::Pod(name));
         }
     }
 
     /// Delivers the changes in random order, some of them twice, and reconciles.
     fn reconcile(&mut self, seed: u32) {
-        let mut untold = std::mem::take(&mut self.untold);
-        untold.sort_by_key(|object| mixed(object, seed));
+        let mut untold = std::mem::take(&mut self.undelivered);
+        untold.sort_by_key(|object| shuffle_key(object, seed));
         for object in &untold {
-            self.api.tell(&mut self.cluster, object);
+            self.api.sync(&mut self.cluster, object);
         }
         let before = self.cluster.ranking().clone();
         let look = self.cluster.reconcile(self.api.now);
         if look.ranked.is_some() {
             self.last = before;
         }
-        for stand_down in &look.stand_downs {
+        for stand_down in &look.pause_changes {
             match stand_down.until {
-                Some(_) => assert!(self.down.insert(stand_down.scope.clone()), "paused twice: {stand_down:?}"),
-                None => assert!(self.down.remove(&stand_down.scope), "was not paused: {stand_down:?}"),
+                Some(_) => assert!(self.paused.insert(stand_down.scope.clone()), "paused twice: {stand_down:?}"),
+                None => assert!(self.paused.remove(&stand_down.scope), "was not paused: {stand_down:?}"),
             }
         }
-        self.check_asking(&look);
+        self.check_pending_writes(&look);
         self.check_order(&look);
         if self.exact {
             self.check_against_scratch();
@@ -309,23 +309,23 @@ impl History {
     }
 
     /// Returns whether a node has pods and a rank that none of their values encodes.
-    fn is_written_in_part(&self) -> bool {
+    fn has_unwritten_rank(&self) -> bool {
         let occupancy = |node: &str| self.cluster.occupancies.get(node);
         let is_unsaid = |found: &Occupancy| found.pods > 0 && found.current_rank().is_none();
         self.cluster.ranking().order().filter_map(occupancy).any(is_unsaid)
     }
 
     /// Checks that the outcome lists every pod whose pending write changed.
-    fn check_asking(&mut self, look: &ReconcileOutcome) {
+    fn check_pending_writes(&mut self, look: &ReconcileOutcome) {
         let asking = self.cluster.pending_writes().into_iter().map(|name| {
             let (known, desired) = self.cluster.pending_write(&name.0, &name.1).expect("the write is pending");
             (name.clone(), (known.resource_version.clone(), desired))
         });
         let asking: BTreeMap<_, _> = asking.collect();
         for (name, what) in &asking {
-            assert!(look.pods.contains(name) || self.asked.get(name) == Some(what), "{name:?} asks for {what:?}");
+            assert!(look.pods.contains(name) || self.pending.get(name) == Some(what), "{name:?} asks for {what:?}");
         }
-        self.asked = asking;
+        self.pending = asking;
     }
 
     fn check_order(&mut self, look: &ReconcileOutcome) {
@@ -335,10 +335,10 @@ impl History {
     }
 
     fn check_against_scratch(&self) {
-        let (pass, names) = self.api.scratch(
+        let (pass, names) = self.api.compute_from_scratch(
             &self.cluster,
-            &self.down,
-            Remembered { last: Some(&self.last), freed: Some(&self.cluster.freed) },
+            &self.paused,
+            RankingHistory { last: Some(&self.last), freed: Some(&self.cluster.freed) },
         );
         assert_eq!(*self.cluster.ranking(), pass.ranking);
         for (at, name) in names.iter().enumerate() {
@@ -356,8 +356,9 @@ impl History {
             assert_eq!(asks, pass.writes.contains(&at), "{known:?} should have {desired:?}");
         }
         assert_eq!(self.cluster.pods.all().count(), names.len());
-        let down = |is_node: bool| self.down.iter().filter(|scope| matches!(scope, Scope::Node(_)) == is_node).count();
-        assert_eq!(self.cluster.stood_down(), (down(true), down(false)));
+        let down =
+            |is_node: bool| self.paused.iter().filter(|scope| matches!(scope, Scope::Node(_)) == is_node).count();
+        assert_eq!(self.cluster.paused_counts(), (down(true), down(false)));
     }
 }
 
@@ -366,18 +367,18 @@ fn pooled(facts: NodeFacts, pool: Option<usize>) -> NodeFacts {
 }
 
 /// Returns a sort key that orders objects differently for each seed.
-fn mixed(object: &Object, seed: u32) -> u32 {
+fn shuffle_key(object: &Object, seed: u32) -> u32 {
     let text = format!("{object:?}");
     text.bytes().fold(seed | 1, |mix, byte| mix.wrapping_mul(31).rotate_left(7) ^ u32::from(byte))
 }
 
 /// Creates the cluster of a newly started process, which receives all objects in the order given by `seed`.
-fn begun(api: &Api, seed: u32) -> Cluster {
+fn restarted(api: &Api, seed: u32) -> Cluster {
     let mut objects: Vec<Object> = api.objects().into_iter().collect();
-    objects.sort_by_key(|object| mixed(object, seed));
-    let mut cluster = Cluster::new(api.options.clone(), STAND_DOWN);
+    objects.sort_by_key(|object| shuffle_key(object, seed));
+    let mut cluster = Cluster::new(api.options.clone(), PAUSE_PERIOD);
     for object in &objects {
-        api.tell(&mut cluster, object);
+        api.sync(&mut cluster, object);
     }
     cluster.reconcile(api.now);
     cluster
@@ -387,11 +388,11 @@ proptest! {
     #![proptest_config(runner(250))]
 
     #[test]
-    fn a_cluster_told_piece_by_piece_comes_to_what_is_decided_from_scratch(
+    fn incremental_updates_match_full_computation(
         history in history(),
         options in options(),
     ) {
-        let mut world = History::of(options);
+        let mut world = History::new(options);
         for (step, looks, seed) in history {
             world.step(step);
             if looks {
@@ -402,17 +403,17 @@ proptest! {
     }
 
     #[test]
-    fn the_order_in_which_a_process_is_told_of_a_cluster_changes_nothing(
+    fn delivery_order_does_not_affect_result(
         history in history(),
         options in options(),
         seeds in (any::<u32>(), any::<u32>()),
     ) {
-        let mut world = History::of(options);
+        let mut world = History::new(options);
         for (step, _, _) in history {
             world.step(step);
         }
         world.step(Step::Settle { settles: 1, seconds: 0 });
-        let (one, other) = (begun(&world.api, seeds.0), begun(&world.api, seeds.1));
+        let (one, other) = (restarted(&world.api, seeds.0), restarted(&world.api, seeds.1));
         prop_assert_eq!(one.ranking(), other.ranking());
         prop_assert_eq!(one.pending_writes(), other.pending_writes());
         for name in world.api.pods.keys() {
@@ -421,7 +422,7 @@ proptest! {
             // A process that has run for longer also knows about pauses, unwritten ranks, recently unblocked nodes, and
             // workloads that wrote negative values.
             let was_steered = world.api.sets.keys().any(|uid| one.set(uid) != world.cluster.set(uid));
-            let knows_more = was_steered || !world.down.is_empty() || one.stood_down() != (0, 0) || world.is_written_in_part() || !world.cluster.freed.is_empty();
+            let knows_more = was_steered || !world.paused.is_empty() || one.paused_counts() != (0, 0) || world.has_unwritten_rank() || !world.cluster.freed.is_empty();
             if !knows_more && known(name) {
                 prop_assert_eq!(desired_of(&one, name), desired_of(&world.cluster, name));
             }
@@ -429,8 +430,8 @@ proptest! {
     }
 
     #[test]
-    fn a_list_anew_of_what_is_known_changes_nothing(history in history(), options in options()) {
-        let mut world = History::of(options);
+    fn relist_of_known_objects_changes_nothing(history in history(), options in options()) {
+        let mut world = History::new(options);
         for (step, _, _) in history {
             world.step(step);
         }
@@ -440,12 +441,12 @@ proptest! {
         let look = world.cluster.reconcile(world.api.now);
         prop_assert_eq!(look.ranked, None);
         prop_assert_eq!(look.pods, asking);
-        prop_assert_eq!(look.stand_downs, vec![]);
+        prop_assert_eq!(look.pause_changes, vec![]);
     }
 
     #[test]
-    fn nothing_stays_of_a_cluster_that_is_gone(history in history(), options in options()) {
-        let mut world = History::of(options);
+    fn removing_all_objects_leaves_no_state(history in history(), options in options()) {
+        let mut world = History::new(options);
         for (step, _, _) in history {
             world.step(step);
         }
@@ -454,9 +455,9 @@ proptest! {
         api.relist(&mut world.cluster);
         world.cluster.reconcile(api.now);
         let cluster = &world.cluster;
-        prop_assert!(cluster.pods.is_empty() && cluster.sets.is_empty() && cluster.sets_of.is_empty());
+        prop_assert!(cluster.pods.is_empty() && cluster.sets.is_empty() && cluster.sets_by_deployment.is_empty());
         prop_assert!(cluster.observed.is_empty() && cluster.nodes.is_empty() && cluster.occupancies.is_empty());
-        prop_assert!(cluster.claims.is_empty() && cluster.claims_of.is_empty() && cluster.pools.is_empty());
+        prop_assert!(cluster.claims.is_empty() && cluster.claims_by_node.is_empty() && cluster.pools.is_empty());
         prop_assert!(cluster.budgets.names().is_empty() && cluster.freed.is_empty());
     }
 }

@@ -20,7 +20,7 @@ fn with_runner() -> (Api, Cluster, PodName) {
 
 fn hold(api: &mut Api, cluster: &mut Cluster, runner: &PodName, hold: Option<PodHold>) {
     api.change(runner, |known| known.pod.hold = hold);
-    api.tell_pod(cluster, runner);
+    api.sync_pod(cluster, runner);
 }
 
 /// Reconciles, performs all writes, and returns how many there were.
@@ -36,7 +36,7 @@ fn is_just_freed(cluster: &Cluster) -> bool {
 }
 
 #[test]
-fn jobs_that_come_and_go_each_minute_take_a_rank_away_once() {
+fn frequent_jobs_remove_rank_only_once() {
     let (mut api, mut cluster, runner) = with_runner();
     let mut written = Vec::new();
     for _ in 0..60 {
@@ -54,7 +54,7 @@ fn jobs_that_come_and_go_each_minute_take_a_rank_away_once() {
 }
 
 #[test]
-fn a_node_is_ranked_again_once_it_was_free_for_a_while() {
+fn unblocked_node_is_ranked_again_after_settle() {
     for (freed, still, again) in [(0, 599, 600), (299, 599, 600), (300, 899, 900)] {
         let (mut api, mut cluster, runner) = with_runner();
         hold(&mut api, &mut cluster, &runner, Some(PodHold::DoNotDisrupt));
@@ -70,15 +70,15 @@ fn a_node_is_ranked_again_once_it_was_free_for_a_while() {
 }
 
 #[test]
-fn a_pod_that_ends_or_goes_frees_its_node_no_sooner_than_one_that_says_so() {
+fn terminated_blocking_pod_also_delays_ranking() {
     let ends: [fn(&mut Api, &mut Cluster, &PodName); 3] = [
         |api, cluster, runner| {
             api.change(runner, |known| known.pod.terminating = true);
-            api.tell_pod(cluster, runner);
+            api.sync_pod(cluster, runner);
         },
         |api, cluster, runner| {
             api.pods.remove(runner);
-            api.tell_pod(cluster, runner);
+            api.sync_pod(cluster, runner);
         },
         |api, cluster, runner| {
             api.pods.retain(|_, known| known.pod.node.as_deref() != Some("a1"));
@@ -101,7 +101,7 @@ fn a_pod_that_ends_or_goes_frees_its_node_no_sooner_than_one_that_says_so() {
 }
 
 #[test]
-fn what_was_freed_is_forgotten_with_its_node_and_when_the_clock_goes_back() {
+fn freed_time_clears_on_node_removal_or_clock_set_back() {
     let (mut api, mut cluster, runner) = with_runner();
     hold(&mut api, &mut cluster, &runner, Some(PodHold::DoNotDisrupt));
     writes(&mut api, &mut cluster);

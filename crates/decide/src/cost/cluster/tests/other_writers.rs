@@ -4,12 +4,12 @@ use jiff::SignedDuration;
 
 use super::super::*;
 use super::api::*;
-use crate::cost::testing::{ZONE, over};
+use crate::cost::testing::{ZONE, spread_constraint};
 use crate::cost::{CostOwner, Protection, Verdict};
 use crate::testing::after;
 
 /// Creates `web` with three pods on each of two nodes, and `api` with three on the first. All values are written.
-fn shop_at_rest() -> (Api, Cluster) {
+fn settled_cluster() -> (Api, Cluster) {
     let mut api = Api::new(Options::default()).with_nodes(&[("a1", "a"), ("b1", "b")]);
     api = api.with_set("web", &[("a1", 3), ("b1", 3)]).with_set("api", &[("a1", 3)]);
     let mut cluster = api.cluster();
@@ -23,7 +23,7 @@ fn rewrite(api: &mut Api, cluster: &mut Cluster, name: &str, value: &str) {
         let managed = known.managed.take();
         annotate(known, Some(value), managed.as_deref());
     });
-    api.tell_pod(cluster, &name);
+    api.sync_pod(cluster, &name);
 }
 
 fn strip(api: &mut Api, cluster: &mut Cluster, name: &str) {
@@ -32,11 +32,11 @@ fn strip(api: &mut Api, cluster: &mut Cluster, name: &str) {
         let managed = known.managed.take();
         annotate(known, None, managed.as_deref());
     });
-    api.tell_pod(cluster, &name);
+    api.sync_pod(cluster, &name);
 }
 
 /// Simulates another controller that sets or removes the values of these pods, the last one 20 seconds later.
-fn come(api: &mut Api, cluster: &mut Cluster, names: [&str; 3], value: Option<&str>) {
+fn foreign_writes(api: &mut Api, cluster: &mut Cluster, names: [&str; 3], value: Option<&str>) {
     for (at, name) in names.into_iter().enumerate() {
         if at == 2 {
             api.now += SignedDuration::from_secs(20);
@@ -57,19 +57,19 @@ fn set(name: &str) -> Scope {
 }
 
 /// Reconciles, and returns the scopes that were paused and those that resumed.
-fn stand_downs(cluster: &mut Cluster, now: Timestamp) -> (Vec<Scope>, Vec<Scope>) {
+fn pause_changes(cluster: &mut Cluster, now: Timestamp) -> (Vec<Scope>, Vec<Scope>) {
     let (down, back): (Vec<_>, Vec<_>) =
-        cluster.reconcile(now).stand_downs.into_iter().partition(|one| one.until.is_some());
-    let scopes = |stand_downs: Vec<StandDown>| stand_downs.into_iter().map(|one| one.scope).collect();
+        cluster.reconcile(now).pause_changes.into_iter().partition(|one| one.until.is_some());
+    let scopes = |stand_downs: Vec<PauseChange>| stand_downs.into_iter().map(|one| one.scope).collect();
     (scopes(down), scopes(back))
 }
 
-fn is_stood_down(cluster: &Cluster, node: &str) -> bool {
+fn is_paused(cluster: &Cluster, node: &str) -> bool {
     cluster.ranking().verdict(node) == Some(&Verdict::Protected(Protection::StoodDown))
 }
 
 #[test]
-fn so_many_pods_of_so_many_sets_are_another_controller() {
+fn controller_is_detected_by_pod_and_set_counts() {
     type Act = fn(&mut Api, &mut Cluster, &str);
     let edit: Act = |api, cluster, name| rewrite(api, cluster, name, "-7");
     let table: [(&str, Act, &[&str], Vec<Scope>); 8] = [
@@ -83,25 +83,25 @@ fn so_many_pods_of_so_many_sets_are_another_controller() {
         ("three stripped", strip, &["web-001", "web-002", "web-003"], vec![set("web")]),
     ];
     for (label, act, names, expected) in table {
-        let (mut api, mut cluster) = shop_at_rest();
+        let (mut api, mut cluster) = settled_cluster();
         for name in names {
             api.now += SignedDuration::from_secs(20);
             act(&mut api, &mut cluster, name);
         }
-        assert_eq!(stand_downs(&mut cluster, api.now), (expected.clone(), vec![]), "{label}");
+        assert_eq!(pause_changes(&mut cluster, api.now), (expected.clone(), vec![]), "{label}");
         let count = |is_node: bool| expected.iter().filter(|one| matches!(one, Scope::Node(_)) == is_node).count();
-        assert_eq!(cluster.stood_down(), (count(true), count(false)), "{label}");
-        assert_eq!(stand_downs(&mut cluster, api.now), (vec![], vec![]), "{label}: reported once");
+        assert_eq!(cluster.paused_counts(), (count(true), count(false)), "{label}");
+        assert_eq!(pause_changes(&mut cluster, api.now), (vec![], vec![]), "{label}: reported once");
     }
 }
 
 #[test]
-fn where_it_stands_down_on_a_node_its_other_values_go_and_new_pods_get_none() {
-    let (mut api, mut cluster) = shop_at_rest();
-    come(&mut api, &mut cluster, ["web-001", "web-002", "api-007"], Some("5"));
+fn paused_node_loses_values_and_new_pods_get_none() {
+    let (mut api, mut cluster) = settled_cluster();
+    foreign_writes(&mut api, &mut cluster, ["web-001", "web-002", "api-007"], Some("5"));
     let look = cluster.reconcile(api.now);
-    assert_eq!(look.stand_downs, [StandDown { scope: node("a1"), until: Some(api.now + STAND_DOWN) }]);
-    assert!(is_stood_down(&cluster, "a1") && !is_stood_down(&cluster, "b1"));
+    assert_eq!(look.pause_changes, [PauseChange { scope: node("a1"), until: Some(api.now + PAUSE_PERIOD) }]);
+    assert!(is_paused(&cluster, "a1") && !is_paused(&cluster, "b1"));
     let others = ["web-003", "api-008", "api-009"].map(shop);
     for name in &others {
         assert!(look.pods.contains(name), "{name:?} is reported");
@@ -111,8 +111,8 @@ fn where_it_stands_down_on_a_node_its_other_values_go_and_new_pods_get_none() {
     assert_eq!(cluster.value_at_bind(&api.pods[&coming].pod, "a1", api.now), None);
     assert!(cluster.value_at_bind(&api.pods[&coming].pod, "b1", api.now).is_some());
     // The pause also applies to tiers, which are otherwise written on protected nodes.
-    api.set("api").constraints = vec![over(ZONE, 1)];
-    api.tell_all(&mut cluster);
+    api.set("api").constraints = vec![spread_constraint(ZONE, 1)];
+    api.sync_all(&mut cluster);
     cluster.reconcile(api.now);
     assert_eq!(cluster.value_at_bind(&api.pods[&coming].pod, "a1", api.now), None);
     api.settle(&mut cluster);
@@ -125,11 +125,11 @@ fn where_it_stands_down_on_a_node_its_other_values_go_and_new_pods_get_none() {
 }
 
 #[test]
-fn where_it_stands_down_for_a_set_its_other_values_go_on_every_node() {
-    let (mut api, mut cluster) = shop_at_rest();
-    come(&mut api, &mut cluster, ["web-001", "web-002", "web-004"], Some("5"));
+fn paused_set_loses_values_on_every_node() {
+    let (mut api, mut cluster) = settled_cluster();
+    foreign_writes(&mut api, &mut cluster, ["web-001", "web-002", "web-004"], Some("5"));
     let look = cluster.reconcile(api.now);
-    assert_eq!(look.stand_downs, [StandDown { scope: set("web"), until: Some(api.now + STAND_DOWN) }]);
+    assert_eq!(look.pause_changes, [PauseChange { scope: set("web"), until: Some(api.now + PAUSE_PERIOD) }]);
     for name in ["web-003", "web-005", "web-006"] {
         assert!(look.pods.contains(&shop(name)), "{name} is reported");
         assert_eq!(cluster.pending_write("shop", name).map(|(_, value)| value), Some(None), "{name}");
@@ -146,28 +146,28 @@ fn where_it_stands_down_for_a_set_its_other_values_go_on_every_node() {
     assert_eq!(cluster.value_at_bind(&api.pods[&coming].pod, "b1", api.now), None);
     // It also survives the ReplicaSet being removed and added again.
     cluster.remove_set("web-set");
-    api.tell(&mut cluster, &Object::Set("web-set".into()));
+    api.sync(&mut cluster, &Object::Set("web-set".into()));
     cluster.reconcile(api.now);
     assert_eq!(cluster.value_at_bind(&api.pods[&coming].pod, "b1", api.now), None);
-    assert!(cluster.set("web-set").is_some_and(|set| set.stood_down));
+    assert!(cluster.set("web-set").is_some_and(|set| set.paused));
 }
 
 #[test]
-fn a_node_that_comes_again_by_the_same_name_is_left_alone_still() {
-    let (mut api, mut cluster) = shop_at_rest();
-    come(&mut api, &mut cluster, ["web-001", "web-002", "api-007"], Some("5"));
+fn pause_survives_node_recreation() {
+    let (mut api, mut cluster) = settled_cluster();
+    foreign_writes(&mut api, &mut cluster, ["web-001", "web-002", "api-007"], Some("5"));
     cluster.remove_node("a1");
     cluster.reconcile(api.now);
     assert_eq!(cluster.ranking().verdict("a1"), None);
-    api.tell(&mut cluster, &Object::Node("a1".into()));
+    api.sync(&mut cluster, &Object::Node("a1".into()));
     cluster.reconcile(api.now);
-    assert!(is_stood_down(&cluster, "a1"));
+    assert!(is_paused(&cluster, "a1"));
 }
 
 #[test]
-fn it_comes_back_when_the_other_has_been_quiet_and_writes_its_values_again() {
-    let (mut api, mut cluster) = shop_at_rest();
-    come(&mut api, &mut cluster, ["web-001", "web-002", "api-007"], Some("5"));
+fn resumes_and_rewrites_values_after_quiet_period() {
+    let (mut api, mut cluster) = settled_cluster();
+    foreign_writes(&mut api, &mut cluster, ["web-001", "web-002", "api-007"], Some("5"));
     api.settle(&mut cluster);
     // The other controller writes again, to a pod whose value it has already replaced.
     api.now = after(250);
@@ -177,34 +177,34 @@ fn it_comes_back_when_the_other_has_been_quiet_and_writes_its_values_again() {
     for (seconds, is_over) in [(600, false), (849, false), (850, true)] {
         api.now = after(seconds);
         let expected = if is_over { vec![node("a1")] } else { vec![] };
-        assert_eq!(stand_downs(&mut cluster, api.now), (vec![], expected), "{seconds}");
-        assert_eq!(is_stood_down(&cluster, "a1"), !is_over, "{seconds}");
+        assert_eq!(pause_changes(&mut cluster, api.now), (vec![], expected), "{seconds}");
+        assert_eq!(is_paused(&cluster, "a1"), !is_over, "{seconds}");
     }
-    assert_eq!(cluster.stood_down(), (0, 0));
+    assert_eq!(cluster.paused_counts(), (0, 0));
     let others = ["web-003", "api-008", "api-009"].map(shop);
     assert_eq!(cluster.pending_writes(), BTreeSet::from(others));
     api.settle(&mut cluster);
     // More foreign writes double the pause.
-    come(&mut api, &mut cluster, ["web-003", "api-008", "api-009"], Some("5"));
+    foreign_writes(&mut api, &mut cluster, ["web-003", "api-008", "api-009"], Some("5"));
     let look = cluster.reconcile(api.now);
-    assert_eq!(look.stand_downs, [StandDown { scope: node("a1"), until: Some(api.now + STAND_DOWN * 2) }]);
+    assert_eq!(look.pause_changes, [PauseChange { scope: node("a1"), until: Some(api.now + PAUSE_PERIOD * 2) }]);
 }
 
 #[test]
-fn it_comes_back_to_a_set() {
-    let (mut api, mut cluster) = shop_at_rest();
-    come(&mut api, &mut cluster, ["web-001", "web-002", "web-004"], None);
-    assert_eq!(stand_downs(&mut cluster, api.now), (vec![set("web")], vec![]));
+fn paused_set_resumes() {
+    let (mut api, mut cluster) = settled_cluster();
+    foreign_writes(&mut api, &mut cluster, ["web-001", "web-002", "web-004"], None);
+    assert_eq!(pause_changes(&mut cluster, api.now), (vec![set("web")], vec![]));
     api.settle(&mut cluster);
-    api.now += STAND_DOWN;
-    assert_eq!(stand_downs(&mut cluster, api.now), (vec![], vec![set("web")]));
+    api.now += PAUSE_PERIOD;
+    assert_eq!(pause_changes(&mut cluster, api.now), (vec![], vec![set("web")]));
     let all: BTreeSet<_> = (1..=6).map(|at| shop(&format!("web-{at:03}"))).collect();
     assert_eq!(cluster.pending_writes(), all, "a removed value does not become foreign");
 }
 
 #[test]
-fn nothing_of_our_own_is_a_sign() {
-    let (mut api, mut cluster) = shop_at_rest();
+fn own_writes_do_not_cause_pause() {
+    let (mut api, mut cluster) = settled_cluster();
     // Two manual edits, which Belay yields to, followed by every kind of write that Belay makes.
     for name in ["web-001", "api-007"] {
         rewrite(&mut api, &mut cluster, name, "5");
@@ -213,71 +213,71 @@ fn nothing_of_our_own_is_a_sign() {
     api.settle(&mut cluster);
     assert_eq!(api.pods[&shop("web-001")].pod.cost_owner, CostOwner::Theirs { value: 5, replaced: false });
     assert!(matches!(api.pods[&shop("web-004")].pod.cost_owner, CostOwner::Ours(_)), "the value was restored");
-    for keep in [Some(Keep::DoNotDisrupt), None] {
+    for keep in [Some(KeepReason::DoNotDisrupt), None] {
         // Values are removed, and written again.
         api.node("a1").keep = keep;
         api.node("b1").keep = keep;
-        api.tell_all(&mut cluster);
+        api.sync_all(&mut cluster);
         api.settle(&mut cluster);
     }
     // Values change.
     api.node("b1").node.unschedulable = true;
-    api.set("web").constraints = vec![over(ZONE, 1)];
-    api.tell_all(&mut cluster);
+    api.set("web").constraints = vec![spread_constraint(ZONE, 1)];
+    api.sync_all(&mut cluster);
     api.settle(&mut cluster);
     // Pods with foreign values receive unrelated updates.
     for name in ["web-001", "api-007", "web-002"].map(shop) {
         api.change(&name, |known| known.pod.restarts += 1);
         api.serve(&name);
-        api.tell_pod(&mut cluster, &name);
+        api.sync_pod(&mut cluster, &name);
     }
     for _ in 0..3 {
         let name = api.create("api");
-        api.tell_pod(&mut cluster, &name);
+        api.sync_pod(&mut cluster, &name);
         let value = cluster.value_at_bind(&api.pods[&name].pod, "a1", api.now);
         api.bind(&name, "a1", value);
-        api.tell_pod(&mut cluster, &name);
+        api.sync_pod(&mut cluster, &name);
     }
-    assert_eq!(stand_downs(&mut cluster, api.now), (vec![], vec![]));
-    assert_eq!(cluster.stood_down(), (0, 0));
+    assert_eq!(pause_changes(&mut cluster, api.now), (vec![], vec![]));
+    assert_eq!(cluster.paused_counts(), (0, 0));
 }
 
 #[test]
-fn what_another_part_of_belay_writes_makes_no_while_longer() {
-    let (mut api, mut cluster) = shop_at_rest();
-    come(&mut api, &mut cluster, ["web-001", "web-002", "web-003"], None);
-    let until = cluster.reconcile(api.now).stand_downs[0].until.expect("Belay is paused");
+fn writes_by_other_belay_features_do_not_extend_pause() {
+    let (mut api, mut cluster) = settled_cluster();
+    foreign_writes(&mut api, &mut cluster, ["web-001", "web-002", "web-003"], None);
+    let until = cluster.reconcile(api.now).pause_changes[0].until.expect("Belay is paused");
     let name = shop("web-004");
     for value in [0, 100, 0, 200] {
         api.now += SignedDuration::from_secs(60);
-        api.change(&name, |known| known.pod.cost_owner = CostOwner::OtherPart(value));
-        api.tell_pod(&mut cluster, &name);
+        api.change(&name, |known| known.pod.cost_owner = CostOwner::Handover(value));
+        api.sync_pod(&mut cluster, &name);
         cluster.reconcile(api.now);
-        assert_eq!(cluster.other_writers.next(), Some(until), "{value}");
+        assert_eq!(cluster.other_writers.next_expiry(), Some(until), "{value}");
         assert_eq!(cluster.pending_write("shop", "web-004"), None);
     }
     // A foreign write to the same pod does extend the pause.
     api.now += SignedDuration::from_secs(60);
     rewrite(&mut api, &mut cluster, "web-004", "-7");
-    assert_eq!(cluster.other_writers.next(), Some(api.now + STAND_DOWN));
+    assert_eq!(cluster.other_writers.next_expiry(), Some(api.now + PAUSE_PERIOD));
 }
 
 #[test]
-fn a_value_that_was_never_ours_is_no_sign() {
-    let (mut api, mut cluster) = shop_at_rest();
+fn values_never_owned_do_not_cause_pause() {
+    let (mut api, mut cluster) = settled_cluster();
     for number in 0..5 {
         let name = api.create(if number % 2 == 0 { "web" } else { "api" });
         api.bind(&name, "a1", None);
-        api.tell_pod(&mut cluster, &name);
+        api.sync_pod(&mut cluster, &name);
         rewrite(&mut api, &mut cluster, &name.1, "5");
         rewrite(&mut api, &mut cluster, &name.1, "6");
     }
-    assert_eq!(stand_downs(&mut cluster, api.now), (vec![], vec![]));
+    assert_eq!(pause_changes(&mut cluster, api.now), (vec![], vec![]));
 }
 
 #[test]
-fn a_pod_that_took_another_ones_name_is_no_sign() {
-    let (mut api, mut cluster) = shop_at_rest();
+fn pod_reusing_a_name_does_not_cause_pause() {
+    let (mut api, mut cluster) = settled_cluster();
     for value in [Some("5"), None] {
         for name in ["web-001", "web-002", "api-007"].map(shop) {
             api.change(&name, |known| {
@@ -286,94 +286,94 @@ fn a_pod_that_took_another_ones_name_is_no_sign() {
                 let managed = known.managed.take().filter(|_| value.is_none());
                 annotate(known, value, managed.as_deref());
             });
-            api.tell_pod(&mut cluster, &name);
+            api.sync_pod(&mut cluster, &name);
         }
-        assert_eq!(stand_downs(&mut cluster, api.now), (vec![], vec![]), "{value:?}");
-        (api, cluster) = shop_at_rest();
+        assert_eq!(pause_changes(&mut cluster, api.now), (vec![], vec![]), "{value:?}");
+        (api, cluster) = settled_cluster();
     }
 }
 
 #[test]
-fn edits_that_a_process_finds_when_it_begins_are_no_sign_of_a_controller_at_work() {
-    let (mut api, mut cluster) = shop_at_rest();
-    come(&mut api, &mut cluster, ["web-001", "web-002", "api-007"], Some("5"));
-    assert_eq!(stand_downs(&mut cluster, api.now), (vec![node("a1")], vec![]));
+fn edits_found_at_startup_do_not_cause_pause() {
+    let (mut api, mut cluster) = settled_cluster();
+    foreign_writes(&mut api, &mut cluster, ["web-001", "web-002", "api-007"], Some("5"));
+    assert_eq!(pause_changes(&mut cluster, api.now), (vec![node("a1")], vec![]));
     // Belay has not yielded any value yet.
-    let mut begun = Cluster::new(api.options.clone(), STAND_DOWN);
+    let mut begun = Cluster::new(api.options.clone(), PAUSE_PERIOD);
     for object in api.objects() {
         api.now += SignedDuration::from_secs(20);
-        api.tell(&mut begun, &object);
+        api.sync(&mut begun, &object);
     }
-    assert_eq!(stand_downs(&mut begun, api.now), (vec![], vec![]));
+    assert_eq!(pause_changes(&mut begun, api.now), (vec![], vec![]));
     let yielded = ["web-001", "web-002", "api-007"].map(shop);
     assert_eq!(begun.pending_writes(), BTreeSet::from(yielded));
     // New foreign writes do cause a pause.
     api.settle(&mut begun);
-    come(&mut api, &mut begun, ["web-003", "api-008", "api-009"], Some("5"));
-    assert_eq!(stand_downs(&mut begun, api.now), (vec![node("a1")], vec![]));
+    foreign_writes(&mut api, &mut begun, ["web-003", "api-008", "api-009"], Some("5"));
+    assert_eq!(pause_changes(&mut begun, api.now), (vec![node("a1")], vec![]));
 }
 
 #[test]
-fn one_edit_of_all_pods_stands_nothing_down_and_the_next_pass_of_a_controller_does() {
-    let (mut api, mut cluster) = shop_at_rest();
+fn bulk_edit_causes_pause_only_if_repeated() {
+    let (mut api, mut cluster) = settled_cluster();
     for at in 1..=6 {
         rewrite(&mut api, &mut cluster, &format!("web-{at:03}"), "5");
     }
     api.settle(&mut cluster);
     api.now += SignedDuration::from_secs(60);
-    assert_eq!(stand_downs(&mut cluster, api.now), (vec![], vec![]));
+    assert_eq!(pause_changes(&mut cluster, api.now), (vec![], vec![]));
     // The second write can be to a new pod.
     let name = api.create("web");
     api.bind(&name, "a1", Some(-1024));
-    api.tell_pod(&mut cluster, &name);
+    api.sync_pod(&mut cluster, &name);
     let mut other = (api.clone(), cluster.clone());
     rewrite(&mut api, &mut cluster, &name.1, "5");
-    assert_eq!(stand_downs(&mut cluster, api.now), (vec![set("web")], vec![]));
+    assert_eq!(pause_changes(&mut cluster, api.now), (vec![set("web")], vec![]));
     // Or it can change a value that is already foreign.
     rewrite(&mut other.0, &mut other.1, "web-001", "6");
-    assert_eq!(stand_downs(&mut other.1, api.now), (vec![set("web")], vec![]));
+    assert_eq!(pause_changes(&mut other.1, api.now), (vec![set("web")], vec![]));
 }
 
 #[test]
-fn edits_that_are_far_apart_are_edits() {
-    let (mut api, mut cluster) = shop_at_rest();
+fn edits_far_apart_do_not_cause_pause() {
+    let (mut api, mut cluster) = settled_cluster();
     for name in ["web-001", "web-002", "web-003", "api-007", "api-008", "api-009"] {
         rewrite(&mut api, &mut cluster, name, "5");
-        assert_eq!(stand_downs(&mut cluster, api.now), (vec![], vec![]), "{name}");
+        assert_eq!(pause_changes(&mut cluster, api.now), (vec![], vec![]), "{name}");
         api.settle(&mut cluster);
         api.now += SignedDuration::from_mins(6);
     }
 }
 
 #[test]
-fn it_comes_back_at_its_time_and_not_only_when_everything_is_looked_at() {
-    let (mut api, mut cluster) = shop_at_rest();
-    come(&mut api, &mut cluster, ["web-001", "web-002", "web-004"], None);
+fn pause_expires_between_full_reconciles() {
+    let (mut api, mut cluster) = settled_cluster();
+    foreign_writes(&mut api, &mut cluster, ["web-001", "web-002", "web-004"], None);
     api.settle(&mut cluster);
     api.now = after(619);
     cluster.reconcile(api.now);
     assert_eq!((cluster.next_reconcile(api.now), cluster.pending_writes()), (after(620), BTreeSet::new()));
     api.now = after(620);
     let look = cluster.reconcile(api.now);
-    assert_eq!(look.stand_downs, [StandDown { scope: set("web"), until: None }]);
+    assert_eq!(look.pause_changes, [PauseChange { scope: set("web"), until: None }]);
     assert_eq!(look.pods.len(), 6, "{:?}", look.pods);
 }
 
 #[test]
-fn it_was_not_wrong_once_all_has_been_quiet_for_as_long_as_it_would_stand_down_next() {
+fn pause_length_resets_after_long_quiet_period() {
     for (minutes, doubled) in [(0, true), (19, true), (20, false)] {
-        let (mut api, mut cluster) = shop_at_rest();
+        let (mut api, mut cluster) = settled_cluster();
         let comes = |api: &mut Api, cluster: &mut Cluster| {
-            come(api, cluster, ["web-001", "web-002", "web-004"], None);
-            cluster.reconcile(api.now).stand_downs.first().and_then(|stand_down| stand_down.until)
+            foreign_writes(api, cluster, ["web-001", "web-002", "web-004"], None);
+            cluster.reconcile(api.now).pause_changes.first().and_then(|stand_down| stand_down.until)
         };
-        assert_eq!(comes(&mut api, &mut cluster), Some(api.now + STAND_DOWN));
+        assert_eq!(comes(&mut api, &mut cluster), Some(api.now + PAUSE_PERIOD));
         api.settle(&mut cluster);
-        api.now += STAND_DOWN;
+        api.now += PAUSE_PERIOD;
         api.settle(&mut cluster);
         api.now += SignedDuration::from_mins(minutes);
         api.settle(&mut cluster);
-        let expected = STAND_DOWN * if doubled { 2 } else { 1 };
+        let expected = PAUSE_PERIOD * if doubled { 2 } else { 1 };
         assert_eq!(comes(&mut api, &mut cluster), Some(api.now + expected), "{minutes} minutes");
     }
 }

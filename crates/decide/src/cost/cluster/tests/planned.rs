@@ -7,7 +7,7 @@ use super::api::*;
 use crate::cost::PodHold;
 
 /// Creates three nodes, of which `full` would be emptied last. All values are written.
-fn three() -> (Api, Cluster) {
+fn three_nodes() -> (Api, Cluster) {
     let api = Api::new(Options::default()).with_nodes(&[("full", "a"), ("half", "a"), ("spare", "a")]);
     let mut api = api.with_set("web", &[("full", 20), ("half", 10), ("spare", 2)]);
     let mut cluster = api.cluster();
@@ -33,8 +33,8 @@ fn order(cluster: &Cluster) -> Vec<&str> {
 }
 
 #[test]
-fn the_node_that_plans_stick_to_empties_first_until_they_have_given_it_up() {
-    let (mut api, mut cluster) = three();
+fn consistently_planned_node_ranks_first_until_dropped() {
+    let (mut api, mut cluster) = three_nodes();
     assert_eq!(plans(&mut api, &mut cluster, 5, &[&["full"]]), 0);
     assert_eq!(plans(&mut api, &mut cluster, 6, &[&["full"]]), 20, "its own pods, once");
     assert_eq!(order(&cluster), ["full", "spare", "half"]);
@@ -44,8 +44,8 @@ fn the_node_that_plans_stick_to_empties_first_until_they_have_given_it_up() {
 }
 
 #[test]
-fn a_plan_that_wavers_costs_no_write() {
-    let (mut api, mut cluster) = three();
+fn flapping_plan_causes_no_writes() {
+    let (mut api, mut cluster) = three_nodes();
     let wavering: [&[&str]; 4] = [&["full"], &["full"], &["half"], &[]];
     assert_eq!(plans(&mut api, &mut cluster, 60, &wavering), 0);
     plans(&mut api, &mut cluster, 11, &[&["full"]]);
@@ -53,8 +53,8 @@ fn a_plan_that_wavers_costs_no_write() {
 }
 
 #[test]
-fn a_process_that_begins_keeps_the_order_that_the_plan_has_made() {
-    let (mut api, mut cluster) = three();
+fn new_process_keeps_planned_order() {
+    let (mut api, mut cluster) = three_nodes();
     plans(&mut api, &mut cluster, 11, &[&["full"]]);
     let mut next = api.cluster();
     assert_eq!(plans(&mut api, &mut next, 20, &[&["full"]]), 0);
@@ -62,11 +62,11 @@ fn a_process_that_begins_keeps_the_order_that_the_plan_has_made() {
 }
 
 #[test]
-fn a_pod_that_must_stay_keeps_a_planned_node_without_a_rank() {
-    let (mut api, mut cluster) = three();
+fn blocking_pod_keeps_planned_node_unranked() {
+    let (mut api, mut cluster) = three_nodes();
     let runner = api.run("web", "full");
     api.change(&runner, |known| known.pod.hold = Some(PodHold::DoNotDisrupt));
-    api.tell_pod(&mut cluster, &runner);
+    api.sync_pod(&mut cluster, &runner);
     plans(&mut api, &mut cluster, 11, &[&["full"]]);
     assert_eq!(order(&cluster), ["spare", "half"]);
 }

@@ -22,7 +22,7 @@ fn order(api: &Api, cluster: &mut Cluster) -> String {
 }
 
 #[test]
-fn beside_karpenter_a_node_group_is_ranked_only_where_it_is_named() {
+fn node_group_alongside_karpenter_is_ranked_only_if_listed() {
     for (pools, expected) in [(&[][..], "own"), (&["sys*"], "fixed"), (&["*"], "fixed own")] {
         let api = mixed(pools);
         assert_eq!(order(&api, &mut api.cluster()), expected, "{pools:?}");
@@ -30,7 +30,7 @@ fn beside_karpenter_a_node_group_is_ranked_only_where_it_is_named() {
 }
 
 #[test]
-fn a_pool_that_karpenter_never_consolidates_is_ranked_only_by_its_very_name() {
+fn never_consolidated_pool_is_ranked_only_by_exact_name() {
     for (pools, expected) in [(&[][..], ""), (&["gen*"], ""), (&["general"], "own")] {
         let mut api = mixed(pools);
         api.pools.insert("general".into(), true);
@@ -39,7 +39,7 @@ fn a_pool_that_karpenter_never_consolidates_is_ranked_only_by_its_very_name() {
 }
 
 #[test]
-fn a_node_group_is_ranked_when_it_drains_or_karpenter_has_gone() {
+fn node_group_is_ranked_when_draining_or_without_karpenter() {
     let bends: [fn(&mut Api); 2] = [|api| api.node("fixed").node.unschedulable = true, |api| api.pools.clear()];
     for bend in bends {
         let mut api = mixed(&[]);
@@ -51,7 +51,7 @@ fn a_node_group_is_ranked_when_it_drains_or_karpenter_has_gone() {
 }
 
 #[test]
-fn a_budget_that_blocks_keeps_no_rank_from_a_node_that_is_going() {
+fn node_being_removed_is_ranked_despite_blocking_budget() {
     for (leaving, drifted, expected) in [(false, false, ""), (true, false, "own"), (false, true, "own")] {
         let mut api = mixed(&[]);
         api.budgets.insert(shop("web"), Budget { exhausted_since: Some(after(-900)), ..budget("web", ("app", "web")) });

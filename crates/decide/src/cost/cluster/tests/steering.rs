@@ -22,17 +22,17 @@ fn ours(api: &mut Api, cluster: &mut Cluster) -> [usize; 2] {
 
 fn write(api: &mut Api, cluster: &mut Cluster, pod: &str, value: Option<&str>) {
     api.change(&shop(pod), |known| annotate(known, value, None));
-    api.tell_pod(cluster, &shop(pod));
+    api.sync_pod(cluster, &shop(pod));
 }
 
 #[test]
-fn a_value_below_zero_is_remembered_when_its_pod_is_gone_and_told_once() {
+fn negative_value_outlives_its_pod_and_is_reported_once() {
     for (value, told, left) in [("-1", 1, 0), ("-2000000000", 1, 0), ("0", 0, 2), ("100", 0, 2)] {
         let (mut api, mut cluster) = settled();
         for pod in ["agents-001", "agents-002"] {
             write(&mut api, &mut cluster, pod, Some(value));
             api.pods.remove(&shop(pod));
-            api.tell_pod(&mut cluster, &shop(pod));
+            api.sync_pod(&mut cluster, &shop(pod));
         }
         assert_eq!(cluster.reconcile(api.now).steered.len(), told, "{value}");
         assert_eq!(ours(&mut api, &mut cluster), [left, 2], "{value}");
@@ -40,7 +40,7 @@ fn a_value_below_zero_is_remembered_when_its_pod_is_gone_and_told_once() {
 }
 
 #[test]
-fn it_is_remembered_when_it_is_taken_back_and_by_the_next_release() {
+fn negative_value_is_remembered_after_removal_and_rollout() {
     let (mut api, mut cluster) = settled();
     write(&mut api, &mut cluster, "agents-001", Some("-1"));
     write(&mut api, &mut cluster, "agents-001", None);
@@ -51,10 +51,10 @@ fn it_is_remembered_when_it_is_taken_back_and_by_the_next_release() {
 }
 
 #[test]
-fn the_word_of_a_deployment_counts_for_more_than_the_copy_on_its_replica_set() {
+fn deployment_opt_out_overrides_replica_set_copy() {
     let (mut api, mut cluster) = settled();
     api.set("agents").skip_reason = Some(SkipReason::OptedOut);
-    api.tell_all(&mut cluster);
+    api.sync_all(&mut cluster);
     assert_eq!(ours(&mut api, &mut cluster), [0, 2]);
     for (opts_out, left) in [(false, 4), (true, 0)] {
         cluster.put_deployment(KnownDeployment { uid: "agents-deployment".into(), opts_out });
@@ -63,7 +63,7 @@ fn the_word_of_a_deployment_counts_for_more_than_the_copy_on_its_replica_set() {
 }
 
 #[test]
-fn what_another_controller_left_before_the_start_is_forgotten_when_it_is_taken_off() {
+fn negative_value_found_at_startup_is_forgotten_on_removal() {
     let (mut api, mut cluster) = settled();
     write(&mut api, &mut cluster, "agents-001", Some("-7"));
     let mut cluster = api.cluster();

@@ -4,7 +4,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::super::*;
-use crate::cost::testing::{HOSTNAME, ZONE, over};
+use crate::cost::testing::{HOSTNAME, ZONE, spread_constraint};
 use crate::cost::{Constraint, PodHold};
 use crate::view::PodPhase;
 
@@ -73,19 +73,19 @@ pub(super) enum Step {
         pod: usize,
         record: bool,
     },
-    Prefer {
+    SetPriority {
         pod: usize,
         priority: i32,
     },
     Touch {
         pod: usize,
     },
-    Come {
+    AddNode {
         node: usize,
         zone: usize,
         minutes: i64,
     },
-    Go {
+    RemoveNode {
         node: usize,
     },
     Cordon {
@@ -94,7 +94,7 @@ pub(super) enum Step {
     },
     Keep {
         node: usize,
-        keep: Option<Keep>,
+        keep: Option<KeepReason>,
     },
     Zone {
         node: usize,
@@ -110,10 +110,10 @@ pub(super) enum Step {
         leaving: bool,
         drifted: bool,
     },
-    Unclaim {
+    RemoveClaim {
         claim: usize,
     },
-    Still {
+    DisableConsolidation {
         pool: usize,
         still: Option<bool>,
     },
@@ -124,7 +124,7 @@ pub(super) enum Step {
         lets_unready_go: bool,
         created: i64,
     },
-    Unbudget {
+    RemoveBudget {
         budget: usize,
     },
     Scale {
@@ -135,7 +135,7 @@ pub(super) enum Step {
         set: usize,
         constraints: Vec<Constraint>,
     },
-    Forget {
+    RemoveSet {
         set: usize,
     },
     Write {
@@ -156,17 +156,17 @@ pub(super) enum Step {
 fn constraints() -> impl Strategy<Value = Vec<Constraint>> {
     prop_oneof![
         Just(vec![]),
-        (1..3).prop_map(|skew| vec![over(ZONE, skew)]),
-        Just(vec![over(HOSTNAME, 1)]),
-        Just(vec![Constraint { hard: false, ..over(ZONE, 1) }]),
+        (1..3).prop_map(|skew| vec![spread_constraint(ZONE, skew)]),
+        Just(vec![spread_constraint(HOSTNAME, 1)]),
+        Just(vec![Constraint { hard: false, ..spread_constraint(ZONE, 1) }]),
     ]
 }
 
-fn keep() -> impl Strategy<Value = Option<Keep>> {
-    prop_oneof![2 => Just(None), 1 => Just(Some(Keep::DoNotDisrupt)), 1 => Just(Some(Keep::ControlPlane))]
+fn keep() -> impl Strategy<Value = Option<KeepReason>> {
+    prop_oneof![2 => Just(None), 1 => Just(Some(KeepReason::DoNotDisrupt)), 1 => Just(Some(KeepReason::ControlPlane))]
 }
 
-fn of_pods() -> impl Strategy<Value = Step> {
+fn pod_steps() -> impl Strategy<Value = Step> {
     let pod = 0..40_usize;
     let ended = prop_oneof![Just(PodPhase::Succeeded), Just(PodPhase::Failed), Just(PodPhase::Unknown)];
     let hold = prop_oneof![Just(None), Just(Some(PodHold::DoNotDisrupt)), Just(Some(PodHold::Unmanaged))];
@@ -189,39 +189,39 @@ fn of_pods() -> impl Strategy<Value = Step> {
             .prop_map(|(pod, value)| Step::Edit { pod, value }),
         2 => (pod.clone(), any::<bool>()).prop_map(|(pod, record)| Step::Strip { pod, record }),
         1 => (pod.clone(), prop_oneof![Just(0), Just(i32::MIN)])
-            .prop_map(|(pod, priority)| Step::Prefer { pod, priority }),
+            .prop_map(|(pod, priority)| Step::SetPriority { pod, priority }),
         1 => pod.prop_map(|pod| Step::Touch { pod }),
     ]
 }
 
-fn of_others() -> impl Strategy<Value = Step> {
+fn object_steps() -> impl Strategy<Value = Step> {
     let (node, zone) = (0..NODES, 0..ZONES.len());
     prop_oneof![
         3 => (node.clone(), zone.clone(), 0..30_i64)
-            .prop_map(|(node, zone, minutes)| Step::Come { node, zone, minutes }),
-        2 => node.clone().prop_map(|node| Step::Go { node }),
+            .prop_map(|(node, zone, minutes)| Step::AddNode { node, zone, minutes }),
+        2 => node.clone().prop_map(|node| Step::RemoveNode { node }),
         2 => (node.clone(), any::<bool>()).prop_map(|(node, cordoned)| Step::Cordon { node, cordoned }),
         2 => (node.clone(), keep()).prop_map(|(node, keep)| Step::Keep { node, keep }),
         1 => (node.clone(), prop::option::of(zone)).prop_map(|(node, zone)| Step::Zone { node, zone }),
         1 => (node.clone(), prop::option::of(0..2_usize)).prop_map(|(node, pool)| Step::Pool { node, pool }),
         3 => (0..5_usize, prop::option::of(node), any::<bool>(), any::<bool>())
             .prop_map(|(claim, node, leaving, drifted)| Step::Claim { claim, node, leaving, drifted }),
-        1 => (0..5_usize).prop_map(|claim| Step::Unclaim { claim }),
-        2 => (0..2_usize, prop::option::of(any::<bool>())).prop_map(|(pool, still)| Step::Still { pool, still }),
+        1 => (0..5_usize).prop_map(|claim| Step::RemoveClaim { claim }),
+        2 => (0..2_usize, prop::option::of(any::<bool>())).prop_map(|(pool, still)| Step::DisableConsolidation { pool, still }),
         3 => (0..3_usize, 0..SETS, prop::option::of(0..900_i64), any::<bool>(), 0..1500_i64).prop_map(
             |(budget, app, exhausted, lets_unready_go, created)| {
                 Step::Budget { budget, app, exhausted, lets_unready_go, created }
             }
         ),
-        1 => (0..3_usize).prop_map(|budget| Step::Unbudget { budget }),
+        1 => (0..3_usize).prop_map(|budget| Step::RemoveBudget { budget }),
         2 => (0..SETS, prop_oneof![Just(0), Just(1), Just(2), Just(20)])
             .prop_map(|(set, replicas)| Step::Scale { set, replicas }),
         2 => (0..SETS, constraints()).prop_map(|(set, constraints)| Step::Constrain { set, constraints }),
-        1 => (0..SETS).prop_map(|set| Step::Forget { set }),
+        1 => (0..SETS).prop_map(|set| Step::RemoveSet { set }),
     ]
 }
 
-fn of_time_and_writes() -> impl Strategy<Value = Step> {
+fn time_and_write_steps() -> impl Strategy<Value = Step> {
     prop_oneof![
         5 => (0..40_usize).prop_map(|which| Step::Write { which }),
         4 => Just(Step::WriteAll),
@@ -232,6 +232,6 @@ fn of_time_and_writes() -> impl Strategy<Value = Step> {
 }
 
 pub(super) fn history() -> impl Strategy<Value = Vec<(Step, bool, u32)>> {
-    let step = prop_oneof![5 => of_pods(), 3 => of_others(), 3 => of_time_and_writes()];
+    let step = prop_oneof![5 => pod_steps(), 3 => object_steps(), 3 => time_and_write_steps()];
     vec((step, any::<bool>(), any::<u32>()), 1..90)
 }

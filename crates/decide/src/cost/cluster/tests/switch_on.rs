@@ -42,7 +42,7 @@ fn write_all(api: &mut Api, cluster: &mut Cluster) -> BTreeMap<PodName, usize> {
     let mut written = BTreeMap::new();
     while let Some(name) = cluster.pending_writes().pop_first() {
         assert!(api.perform(cluster, &name));
-        api.tell_pod(cluster, &name);
+        api.sync_pod(cluster, &name);
         cluster.reconcile(api.now);
         *written.entry(name).or_default() += 1;
         assert!(written.len() <= api.pods.len() && written.values().all(|times| *times < 9), "writes did not converge");
@@ -54,7 +54,7 @@ proptest! {
     #![proptest_config(runner(40))]
 
     #[test]
-    fn the_first_order_is_the_one_that_is_written_and_each_pod_once(
+    fn initial_order_is_stable_and_each_pod_is_written_once(
         nodes in vec((1..6_usize, 0..3_usize, any::<bool>()), 10..120),
     ) {
         let mut api = untouched(&nodes);
@@ -75,7 +75,7 @@ proptest! {
 }
 
 #[test]
-fn nodes_that_all_have_room_are_ranked_though_only_some_carry_values_and_the_process_is_new() {
+fn new_process_ranks_all_nodes_after_partial_writes() {
     let nodes: Vec<_> = (0..45).map(|at| (1, at % 3, false)).collect();
     let mut api = untouched(&nodes);
     let mut cluster = api.cluster();
@@ -93,7 +93,7 @@ fn nodes_that_all_have_room_are_ranked_though_only_some_carry_values_and_the_pro
 }
 
 #[test]
-fn what_is_remembered_of_a_node_ends_with_its_rank() {
+fn remembered_position_is_dropped_with_rank() {
     let mut api = untouched(&[(1, 0, false), (2, 0, false), (3, 0, false)]);
     let mut cluster = api.cluster();
     cluster.reconcile(api.now);
@@ -102,15 +102,15 @@ fn what_is_remembered_of_a_node_ends_with_its_rank() {
     for _ in 0..3 {
         api.run("web", "n000");
     }
-    api.tell_all(&mut cluster);
+    api.sync_all(&mut cluster);
     cluster.reconcile(api.now);
     assert_eq!(order(&cluster), ["n000", "n001", "n002"]);
-    api.node("n000").keep = Some(Keep::DoNotDisrupt);
-    api.tell_all(&mut cluster);
+    api.node("n000").keep = Some(KeepReason::DoNotDisrupt);
+    api.sync_all(&mut cluster);
     cluster.reconcile(api.now);
     assert!(matches!(cluster.ranking().verdict("n000"), Some(Verdict::Protected(_))));
     api.node("n000").keep = None;
-    api.tell_all(&mut cluster);
+    api.sync_all(&mut cluster);
     cluster.reconcile(api.now);
     assert_eq!(order(&cluster), ["n001", "n002", "n000"]);
 }

@@ -4,13 +4,13 @@ use jiff::SignedDuration;
 
 use super::super::*;
 use super::api::*;
-use crate::cost::testing::{ZONE, over};
-use crate::cost::{Group, Protection, Remembered, Verdict};
+use crate::cost::testing::{ZONE, spread_constraint};
+use crate::cost::{Group, Protection, RankingHistory, Verdict};
 use crate::testing::after;
 
-type Bend<'a> = &'a dyn Fn(&mut Api);
+type Mutation<'a> = &'a dyn Fn(&mut Api);
 
-type Change<'a> = (&'a str, Bend<'a>);
+type Change<'a> = (&'a str, Mutation<'a>);
 
 fn group_of(cluster: &Cluster, node: &str) -> Option<Group> {
     match cluster.ranking().verdict(node)? {
@@ -25,7 +25,7 @@ fn claim(name: &str, node: Option<&str>, leaving: bool, drifted: bool) -> Claim 
 }
 
 #[test]
-fn a_node_is_what_all_claims_of_its_name_say() {
+fn node_reflects_all_node_claims_with_its_name() {
     let (api, mut cluster) = one_node();
     let mut group = |change: &dyn Fn(&mut Cluster)| {
         change(&mut cluster);
@@ -47,7 +47,7 @@ fn a_node_is_what_all_claims_of_its_name_say() {
 }
 
 #[test]
-fn a_claim_counts_whichever_came_first() {
+fn node_claim_applies_even_if_observed_before_node() {
     let (api, mut cluster) = one_node();
     cluster.remove_node("a1");
     cluster.put_claim(claim("one", Some("a1"), false, true));
@@ -61,11 +61,11 @@ fn a_claim_counts_whichever_came_first() {
 }
 
 #[test]
-fn a_pool_that_is_never_consolidated_protects_its_nodes_and_no_others() {
+fn never_consolidated_pool_protects_only_its_nodes() {
     let mut api = Api::new(Options::default()).with_nodes(&[("a1", "a"), ("a2", "a"), ("a3", "a")]);
     api.node("a1").pool = Some("still".into());
     api.node("a2").pool = Some("still".into());
-    api.node("a2").keep = Some(Keep::DoNotDisrupt);
+    api.node("a2").keep = Some(KeepReason::DoNotDisrupt);
     let mut cluster = api.cluster();
     let verdicts = |cluster: &mut Cluster| {
         cluster.reconcile(after(0));
@@ -75,7 +75,7 @@ fn a_pool_that_is_never_consolidated_protects_its_nodes_and_no_others() {
         };
         ["a1", "a2", "a3"].map(of)
     };
-    let (off, own) = (Some(Keep::ConsolidationOff), Some(Keep::DoNotDisrupt));
+    let (off, own) = (Some(KeepReason::ConsolidationOff), Some(KeepReason::DoNotDisrupt));
     assert_eq!(verdicts(&mut cluster), [None, own, None]);
     cluster.put_pool("still", true);
     assert_eq!(verdicts(&mut cluster), [off, own, None], "the node's annotation takes precedence");
@@ -87,7 +87,7 @@ fn a_pool_that_is_never_consolidated_protects_its_nodes_and_no_others() {
 }
 
 #[test]
-fn pods_of_a_set_that_left_its_deployment_are_no_neighbours_of_those_that_stayed() {
+fn pods_of_detached_set_are_not_related_pods() {
     let mut api = Api::new(Options::default()).with_nodes(&[("a1", "a"), ("a2", "a")]);
     api = api.with_set("old", &[("a1", 1)]).with_set("new", &[("a1", 1), ("a2", 1)]);
     for known in api.sets.values_mut() {
@@ -95,25 +95,25 @@ fn pods_of_a_set_that_left_its_deployment_are_no_neighbours_of_those_that_stayed
     }
     let mut cluster = api.cluster();
     let first = |cluster: &Cluster| -> Vec<String> {
-        let batches = cluster.removal("new-set", after(0));
+        let batches = cluster.removal_order("new-set", after(0));
         batches[0].iter().map(|pod| pod.name.to_string()).collect()
     };
     // This pod shares its node with another pod of the same workload.
     assert_eq!(first(&cluster), ["new-002"]);
     for deployment in [None, Some("another-deployment".into())] {
         api.sets.get_mut("old-set").unwrap().deployment = deployment;
-        api.tell(&mut cluster, &Object::Set("old-set".into()));
+        api.sync(&mut cluster, &Object::Set("old-set".into()));
         assert_eq!(first(&cluster).len(), 2, "nothing tells them apart");
     }
     api.sets.get_mut("old-set").unwrap().deployment = Some("web-deployment".into());
-    api.tell(&mut cluster, &Object::Set("old-set".into()));
+    api.sync(&mut cluster, &Object::Set("old-set".into()));
     assert_eq!(first(&cluster), ["new-002"], "it is back");
     cluster.remove_set("old-set");
     assert_eq!(first(&cluster).len(), 2);
 }
 
 #[test]
-fn a_neighbour_is_counted_once_whatever_set_of_the_deployment_it_is_of() {
+fn related_pods_are_counted_once_across_sets() {
     let mut api = Api::new(Options::default()).with_nodes(&[("a1", "a"), ("a2", "a")]);
     api = api.with_set("new", &[("a1", 1), ("a2", 2)]).with_set("old", &[("a1", 2)]);
     for known in api.sets.values_mut() {
@@ -121,17 +121,17 @@ fn a_neighbour_is_counted_once_whatever_set_of_the_deployment_it_is_of() {
     }
     // Three on one node and two on the other.
     let cluster = api.cluster();
-    let batches = cluster.removal("new-set", after(0));
+    let batches = cluster.removal_order("new-set", after(0));
     assert_eq!(batches[0].iter().map(|pod| &*pod.name).collect::<Vec<_>>(), ["new-001"]);
 }
 
 #[test]
-fn a_removal_is_told_in_batches_by_what_the_pods_carry_now() {
+fn removal_order_uses_current_values() {
     let mut api = Api::new(Options::default()).with_nodes(&[("a1", "a"), ("a2", "a")]);
     api = api.with_set("web", &[("a1", 2), ("a2", 1)]);
     let mut cluster = api.cluster();
     let names = |cluster: &Cluster, now| -> Vec<Vec<String>> {
-        let batches = cluster.removal("web-set", now).into_iter();
+        let batches = cluster.removal_order("web-set", now).into_iter();
         batches.map(|batch| batch.iter().map(|pod| pod.name.to_string()).collect()).collect()
     };
     let mut doubled = names(&cluster, api.now);
@@ -139,13 +139,13 @@ fn a_removal_is_told_in_batches_by_what_the_pods_carry_now() {
     assert_eq!(doubled, [vec!["web-001", "web-002"], vec!["web-003"]]);
     annotate(api.pod(&shop("web-003")), Some("-5"), None);
     annotate(api.pod(&shop("web-001")), Some("5"), None);
-    api.tell_all(&mut cluster);
+    api.sync_all(&mut cluster);
     assert_eq!(names(&cluster, api.now), [["web-003"], ["web-002"], ["web-001"]]);
-    assert_eq!(cluster.removal("nobody-set", api.now), Vec::<Vec<&CostPod>>::new());
+    assert_eq!(cluster.removal_order("nobody-set", api.now), Vec::<Vec<&CostPod>>::new());
 }
 
 #[test]
-fn what_cannot_matter_is_no_reason_to_rank() {
+fn irrelevant_changes_do_not_trigger_ranking() {
     let mut api = Api::new(Options::default()).with_nodes(&[("a1", "a"), ("b1", "b")]);
     api = api.with_set("web", &[("a1", 2), ("b1", 1)]);
     api.budgets.insert(shop("web"), budget("web", ("app", "web")));
@@ -169,12 +169,12 @@ fn what_cannot_matter_is_no_reason_to_rank() {
     ];
     for (name, change) in changes {
         change(&mut api);
-        api.tell_all(&mut cluster);
+        api.sync_all(&mut cluster);
         assert_eq!(cluster.reconcile(api.now), ReconcileOutcome::default(), "{name}");
     }
     // A relevant change does trigger a ranking.
     api.node("a1").node.unschedulable = true;
-    api.tell_all(&mut cluster);
+    api.sync_all(&mut cluster);
     let ranked = cluster.reconcile(api.now).ranked.expect("a cordon matters");
     assert!(ranked.new_order || ranked.changed_nodes == 0, "{ranked:?}");
     assert_eq!(group_of(&cluster, "a1"), Some(Group::Draining));
@@ -186,18 +186,18 @@ fn what_cannot_matter_is_no_reason_to_rank() {
 }
 
 #[test]
-fn a_look_is_due_when_the_next_five_minutes_begin_whatever_the_clock_says() {
+fn next_reconcile_is_at_next_settle_boundary() {
     let (_, cluster) = one_node();
     for (seconds, due) in [(0, 300), (1, 300), (299, 300), (300, 600), (-1, 0), (-300, 0)] {
         assert_eq!(cluster.next_reconcile(after(seconds)), after(due), "{seconds}");
     }
     let short = Options { settle: SignedDuration::from_millis(5), ..Options::default() };
-    assert_eq!(Cluster::new(short, STAND_DOWN).next_reconcile(after(7)), after(8), "a second at least");
+    assert_eq!(Cluster::new(short, PAUSE_PERIOD).next_reconcile(after(7)), after(8), "a second at least");
     assert_eq!(cluster.next_reconcile(Timestamp::MAX), Timestamp::MAX);
 }
 
 #[test]
-fn of_a_set_that_is_not_known_nothing_is_decided() {
+fn pods_of_unknown_set_keep_their_values() {
     let mut api = Api::new(Options::default()).with_nodes(&[("a1", "a"), ("b1", "b")]);
     api = api.with_set("web", &[("a1", 1), ("b1", 1)]);
     let mut cluster = api.cluster();
@@ -207,7 +207,7 @@ fn of_a_set_that_is_not_known_nothing_is_decided() {
     let mut begun = api.cluster();
     begun.reconcile(api.now);
     assert_eq!(begun.pending_writes(), BTreeSet::new(), "they keep what they have");
-    api.node("a1").keep = Some(Keep::DoNotDisrupt);
+    api.node("a1").keep = Some(KeepReason::DoNotDisrupt);
     for cluster in [&mut cluster, &mut begun] {
         api.relist(cluster);
         cluster.reconcile(api.now);
@@ -219,19 +219,22 @@ fn of_a_set_that_is_not_known_nothing_is_decided() {
 }
 
 #[test]
-fn a_pod_that_changes_hands_is_decided_on_by_whose_it_is() {
+fn pod_value_follows_its_current_owner() {
     let mut api = Api::new(Options::default()).with_nodes(&[("a1", "a"), ("a2", "a"), ("b1", "b")]);
     api = api.with_set("web", &[("a1", 1), ("b1", 1)]).with_set("api", &[("a1", 1), ("b1", 1)]);
-    api.set("api").constraints = vec![over(ZONE, 1)];
+    api.set("api").constraints = vec![spread_constraint(ZONE, 1)];
     let mut cluster = api.cluster();
     api.settle(&mut cluster);
     let name = shop("web-001");
     let mut owned_by = |set: Option<&str>| {
         api.change(&name, |known| known.pod.set = set.map(Into::into));
-        api.tell_pod(&mut cluster, &name);
+        api.sync_pod(&mut cluster, &name);
         cluster.reconcile(api.now);
-        let (pass, names) =
-            api.scratch(&cluster, &BTreeSet::new(), Remembered { last: Some(cluster.ranking()), freed: None });
+        let (pass, names) = api.compute_from_scratch(
+            &cluster,
+            &BTreeSet::new(),
+            RankingHistory { last: Some(cluster.ranking()), freed: None },
+        );
         for (at, name) in names.iter().enumerate() {
             assert_eq!(desired_of(&cluster, name), pass.desired[at], "{name:?} of {set:?}");
         }
@@ -245,19 +248,19 @@ fn a_pod_that_changes_hands_is_decided_on_by_whose_it_is() {
 }
 
 #[test]
-fn who_only_asks_for_ranks_and_binds_gets_no_pods() {
+fn only_ranks_mode_reports_no_pods() {
     let mut api = Api::new(Options::default()).with_nodes(&[("a1", "a"), ("b1", "b")]);
     api = api.with_set("web", &[("a1", 1), ("b1", 1)]);
     let mut whole = api.cluster();
     whole.reconcile(api.now);
-    let mut ranks = Cluster::new(api.options.clone(), STAND_DOWN).only_ranks();
-    api.tell_all(&mut ranks);
+    let mut ranks = Cluster::new(api.options.clone(), PAUSE_PERIOD).only_ranks();
+    api.sync_all(&mut ranks);
     let look = ranks.reconcile(api.now);
     assert!(look.ranked.is_some() && look.pods.is_empty());
     assert!(ranks.dirty.sets.is_empty() && ranks.dirty.pods.is_empty());
     assert_eq!(ranks.ranking(), whole.ranking());
     let name = api.create("web");
-    api.tell_pod(&mut ranks, &name);
+    api.sync_pod(&mut ranks, &name);
     let coming = &api.pods[&name].pod;
     let rank = whole.ranking().rank_of("a1");
     assert!(rank.is_some());
@@ -265,10 +268,10 @@ fn who_only_asks_for_ranks_and_binds_gets_no_pods() {
 }
 
 #[test]
-fn what_is_asked_of_a_cluster_is_what_it_was_told() {
+fn queries_reflect_updates() {
     let mut api = Api::new(Options::default()).with_nodes(&[("a1", "a"), ("b1", "b")]);
     api = api.with_set("web", &[("a1", 2)]).with_set("api", &[("a1", 1), ("b1", 1)]);
-    api.node("b1").keep = Some(Keep::DoNotDisrupt);
+    api.node("b1").keep = Some(KeepReason::DoNotDisrupt);
     let mut cluster = api.cluster();
     cluster.reconcile(api.now);
     assert_eq!(cluster.sets_on("a1"), BTreeSet::from(["api-set", "web-set"]));
@@ -286,11 +289,11 @@ fn what_is_asked_of_a_cluster_is_what_it_was_told() {
         [("web-set", "a1"), ("web-set", "b1"), ("x-set", "a1")].map(|(set, node)| cluster.may_have_value(set, node))
     };
     assert_eq!(may(&cluster), [true, false, false]);
-    api.set("web").constraints = vec![over(ZONE, 1)];
-    api.tell_all(&mut cluster);
+    api.set("web").constraints = vec![spread_constraint(ZONE, 1)];
+    api.sync_all(&mut cluster);
     assert_eq!(may(&cluster), [true, true, false]);
     api.set("web").replicas = 1;
-    api.tell_all(&mut cluster);
+    api.sync_all(&mut cluster);
     assert_eq!(may(&cluster), [false, false, false]);
     api.options.span_zones = true;
     api.set("web").constraints.clear();
@@ -301,7 +304,7 @@ fn what_is_asked_of_a_cluster_is_what_it_was_told() {
 }
 
 #[test]
-fn a_bind_is_believed_for_half_a_minute_also_by_a_clock_that_was_set_back() {
+fn assumed_binding_lasts_30s_in_either_clock_direction() {
     let (mut api, mut cluster) = one_node();
     let name = api.create("web");
     cluster.assume(&api.pods[&name].pod, "a1", None, api.now);
@@ -312,7 +315,7 @@ fn a_bind_is_believed_for_half_a_minute_also_by_a_clock_that_was_set_back() {
 }
 
 #[test]
-fn what_changes_between_two_steps_of_a_look_is_not_lost() {
+fn changes_between_reconcile_steps_are_not_lost() {
     // More nodes and ReplicaSets than one step processes.
     let names: Vec<String> = (0..70).map(|at| format!("n{at:02}")).collect();
     let nodes: Vec<(&str, &str)> = names.iter().map(|name| (&**name, "a")).collect();
@@ -327,7 +330,7 @@ fn what_changes_between_two_steps_of_a_look_is_not_lost() {
     let late = api.run("s3", "n07");
     api.node("n50").node.unschedulable = true;
     let change = |cluster: &mut Cluster| {
-        api.tell_pod(cluster, &late);
+        api.sync_pod(cluster, &late);
         cluster.put_node(api.nodes["n50"].clone());
     };
     let mut steps = 0;

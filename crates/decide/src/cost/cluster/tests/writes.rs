@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use super::super::*;
 use super::api::*;
-use crate::cost::testing::{HOSTNAME, ZONE, node, over};
+use crate::cost::testing::{HOSTNAME, ZONE, node, spread_constraint};
 use crate::testing::runner;
 
 /// A change to a settled cluster.
@@ -17,10 +17,10 @@ enum Change {
     Keep(usize),
     Cordon(usize),
     Drift(usize),
-    Go(usize),
-    Come(usize),
-    Pods { set: usize, node: usize, count: usize },
-    Leave { node: usize, count: usize },
+    RemoveNode(usize),
+    AddNode(usize),
+    AddPods { set: usize, node: usize, count: usize },
+    RemovePods { node: usize, count: usize },
     Constrain { set: usize, skew: i32 },
     Scale(usize),
     Settle,
@@ -33,10 +33,10 @@ fn change() -> impl Strategy<Value = Change> {
         node.clone().prop_map(Change::Keep),
         node.clone().prop_map(Change::Cordon),
         node.clone().prop_map(Change::Drift),
-        node.clone().prop_map(Change::Go),
-        (0..3_usize).prop_map(Change::Come),
-        (set.clone(), node.clone(), 1..6_usize).prop_map(|(set, node, count)| Change::Pods { set, node, count }),
-        (node, 1..6_usize).prop_map(|(node, count)| Change::Leave { node, count }),
+        node.clone().prop_map(Change::RemoveNode),
+        (0..3_usize).prop_map(Change::AddNode),
+        (set.clone(), node.clone(), 1..6_usize).prop_map(|(set, node, count)| Change::AddPods { set, node, count }),
+        (node, 1..6_usize).prop_map(|(node, count)| Change::RemovePods { node, count }),
         (set.clone(), 0..3_i32).prop_map(|(set, skew)| Change::Constrain { set, skew }),
         set.prop_map(Change::Scale),
         Just(Change::Settle),
@@ -50,26 +50,26 @@ fn zone(at: usize) -> &'static str {
 fn apply(api: &mut Api, change: &Change) {
     let name = |at: &usize| format!("n{at}");
     match change {
-        Change::Keep(at) => api.node(&name(at)).keep = Some(Keep::DoNotDisrupt),
+        Change::Keep(at) => api.node(&name(at)).keep = Some(KeepReason::DoNotDisrupt),
         Change::Cordon(at) => api.node(&name(at)).node.unschedulable = true,
         Change::Drift(at) => api.node(&name(at)).drifted = true,
-        Change::Go(at) => {
+        Change::RemoveNode(at) => {
             api.nodes.remove(&*name(at));
             api.pods.retain(|_, known| known.pod.node.as_deref() != Some(&name(at)));
         }
-        Change::Come(at) => drop(api.nodes.insert("m".into(), node("m", zone(*at)))),
-        Change::Pods { set, node, count } => {
+        Change::AddNode(at) => drop(api.nodes.insert("m".into(), node("m", zone(*at)))),
+        Change::AddPods { set, node, count } => {
             for _ in 0..*count {
                 api.run(&format!("s{set}"), &name(node));
             }
         }
-        Change::Leave { node, count } => {
+        Change::RemovePods { node, count } => {
             let on_node = api.pods.iter().filter(|(_, known)| known.pod.node.as_deref() == Some(&name(node)));
             let gone: Vec<PodName> = on_node.map(|(name, _)| name.clone()).take(*count).collect();
             api.pods.retain(|name, _| !gone.contains(name));
         }
         Change::Constrain { set, skew } => {
-            let constraints = if *skew == 0 { Vec::new() } else { vec![over(ZONE, *skew)] };
+            let constraints = if *skew == 0 { Vec::new() } else { vec![spread_constraint(ZONE, *skew)] };
             api.set(&format!("s{set}")).constraints = constraints;
         }
         Change::Scale(set) => api.set(&format!("s{set}")).replicas = 1,
@@ -93,9 +93,9 @@ prop_compose! {
             let name = format!("s{at}");
             api = api.with_set(&name, &[]);
             api.set(&name).constraints = match kind {
-                1 => vec![over(ZONE, 1)],
-                2 => vec![over(ZONE, 2)],
-                3 => vec![over(ZONE, 1), over(HOSTNAME, 2)],
+                1 => vec![spread_constraint(ZONE, 1)],
+                2 => vec![spread_constraint(ZONE, 2)],
+                3 => vec![spread_constraint(ZONE, 1), spread_constraint(HOSTNAME, 2)],
                 _ => vec![],
             };
         }
@@ -125,7 +125,7 @@ proptest! {
     #![proptest_config(runner(300))]
 
     #[test]
-    fn what_one_look_decided_is_all_that_is_written_in_whatever_order_and_however_slowly(
+    fn desired_values_are_stable_under_any_write_order(
         (mut api, mut cluster) in at_rest(false),
         change in change(),
         picks in vec((any::<prop::sample::Index>(), any::<bool>(), any::<bool>()), 150),
@@ -147,7 +147,7 @@ proptest! {
             }
             if sees || left.is_empty() {
                 for name in unseen.drain(..) {
-                    api.tell_pod(&mut cluster, &name);
+                    api.sync_pod(&mut cluster, &name);
                 }
             }
             if looks {
@@ -163,7 +163,7 @@ proptest! {
 
     /// When tiers change, the values already written can make the remaining ones fit differently.
     #[test]
-    fn tiers_that_are_written_one_by_one_come_to_rest_and_no_pod_is_written_more_than_twice(
+    fn tiers_converge_with_at_most_two_writes_per_pod(
         (mut api, mut cluster) in at_rest(true),
         change in change(),
         picks in vec(any::<prop::sample::Index>(), 150),
@@ -179,7 +179,7 @@ proptest! {
             }
             let name = pick.get(&left);
             prop_assert!(api.perform(&cluster, name));
-            api.tell_pod(&mut cluster, name);
+            api.sync_pod(&mut cluster, name);
             cluster.reconcile(api.now);
             *writes.entry(name.clone()).or_default() += 1;
         }

@@ -33,10 +33,10 @@ fn raised(minimum: Option<i32>, surge: Option<i32>) -> AutoscalerView {
 }
 
 #[test]
-fn what_is_left_is_put_back_unless_somebody_else_changed_it() {
+fn leftover_minimum_is_restored_unless_changed_externally() {
     let words = |autoscaler: &AutoscalerView| {
         let plan = crate::handover::Plan { sequences: vec![leftover(autoscaler)], ..Default::default() };
-        crate::testing::in_words(&plan).concat()
+        crate::testing::describe_plan(&plan).concat()
     };
     let back = ["HorizontalPodAutoscaler: 2, no record", "event: SurgeEnded"];
     assert_eq!(words(&raised(Some(4), Some(1))), back);

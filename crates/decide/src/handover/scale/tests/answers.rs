@@ -15,7 +15,7 @@ pub(super) fn answer(stage: &Stage) -> Answer {
         workload: Some(&workload),
         protection: stage.protection.as_ref(),
         hold: stage.holds.iter().find(|hold| hold.spec.victim_name == "a"),
-        mistake: None,
+        opt_in_error: None,
         controller_is_stopped: false,
     };
     let request = Request { namespace: "shop", name: "a", uid: None, dry_run: false, evictor: "drainer" };
@@ -24,30 +24,30 @@ pub(super) fn answer(stage: &Stage) -> Answer {
 }
 
 #[test]
-fn a_replica_tells_what_the_controller_writes_down() {
+fn webhook_denial_matches_hold_status() {
     let starting = |stage: &mut Stage| stage.find("d").expect("it is there").ready_since = None;
     let waiting = [
-        Stage::asked(&["a"]),
+        Stage::requested(&["a"]),
         Stage::surged(&["a"], 1),
-        Stage::surged(&["a"], 1).standing_in("d", 3).with(starting),
-        Stage::surged(&["a"], 1).standing_in("d", 3).with(|stage| stage.deployment.min_ready_seconds = 60),
-        Stage::asked(&["a"]).with(|stage| stage.deployment.generation = 2),
+        Stage::surged(&["a"], 1).with_surge_pod("d", 3).with(starting),
+        Stage::surged(&["a"], 1).with_surge_pod("d", 3).with(|stage| stage.deployment.min_ready_seconds = 60),
+        Stage::requested(&["a"]).with(|stage| stage.deployment.generation = 2),
     ];
     for stage in waiting {
         let held = answer(&stage);
-        let written = stage.rest();
+        let written = stage.apply_status_updates();
         assert_eq!(held.reason(), written.holds[0].status.reason);
         assert_eq!(held.held().map(|held| held.awaited.as_str()), Some(written.holds[0].status.message.as_str()));
     }
 }
 
 #[test]
-fn a_replica_lets_go_only_whom_the_controller_let_go() {
-    let enough = Stage::surged(&["a", "b"], 1).standing_in("d", 3);
+fn webhook_allows_only_pods_released_by_controller() {
+    let enough = Stage::surged(&["a", "b"], 1).with_surge_pod("d", 3);
     let let_go = |victim: &'static str| {
         enough.clone().with(move |stage| stage.record().released = vec![format!("{victim}-uid")])
     };
-    let plenty = Stage::asked(&["a"]).with(|stage| stage.pods.push(pod("d", SET, "node-d")));
+    let plenty = Stage::requested(&["a"]).with(|stage| stage.pods.push(pod("d", SET, "node-d")));
     let table = [
         ("enough pods are available, but none is released", enough.clone(), "AwaitingTurn"),
         ("the record releases this pod", let_go("a"), "Released"),
@@ -60,8 +60,8 @@ fn a_replica_lets_go_only_whom_the_controller_let_go() {
 }
 
 #[test]
-fn an_answer_says_how_many_serve_beside_the_victim() {
-    let stage = Stage::surged(&["a"], 1).standing_in("d", 3).with(|stage| stage.deployment.min_ready_seconds = 2);
+fn denial_reports_available_pod_count() {
+    let stage = Stage::surged(&["a"], 1).with_surge_pod("d", 3).with(|stage| stage.deployment.min_ready_seconds = 2);
     let held = answer(&stage);
     let held = held.held().expect("it is held");
     assert_eq!(

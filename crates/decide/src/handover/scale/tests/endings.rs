@@ -4,8 +4,8 @@ use super::*;
 
 /// Returns a surge whose surge pod never becomes ready.
 fn waiting(victims: &[&'static str]) -> Stage {
-    let stage = Stage::surged(victims, 1).standing_in("d", 3);
-    stage.with(|stage| stage.find("d").expect("it is there").ready_since = None).rest()
+    let stage = Stage::surged(victims, 1).with_surge_pod("d", 3);
+    stage.with(|stage| stage.find("d").expect("it is there").ready_since = None).apply_status_updates()
 }
 
 /// Marks the hold as released one second ago with this outcome.
@@ -20,7 +20,7 @@ fn released(stage: &mut Stage, at: usize, outcome: &str) {
 }
 
 #[test]
-fn a_surge_ends_when_nobody_asks_any_more_and_not_before() {
+fn surge_ends_only_after_eviction_requests_stop() {
     let at = |seconds| waiting(&["a"]).with(|stage| stage.now = after(seconds));
     let abandoned: Expected<'_> =
         &[&["Deployment: 3, no record", "event: SurgeEnded", "a-auid: Released Abandoned", "event: EvictionReleased"]];
@@ -44,7 +44,7 @@ fn a_surge_ends_when_nobody_asks_any_more_and_not_before() {
 }
 
 #[test]
-fn a_released_victim_keeps_the_surge_until_it_is_gone_or_abandoned() {
+fn surge_lasts_until_released_pod_is_gone_or_abandoned() {
     let expired = waiting(&["a"]).with(|stage| {
         stage.now = after(600);
         stage.holds[0].status.last_requested_at = Some(after(599));
@@ -61,27 +61,27 @@ fn a_released_victim_keeps_the_surge_until_it_is_gone_or_abandoned() {
 }
 
 #[test]
-fn a_released_victim_goes_with_the_scale_back_where_that_takes_it() {
-    let stage = Stage::surged(&["a"], 1).standing_in("d", 4).with(|stage| released(stage, 0, "Expired"));
+fn scale_down_removes_released_pod_when_possible() {
+    let stage = Stage::surged(&["a"], 1).with_surge_pod("d", 4).with(|stage| released(stage, 0, "Expired"));
     check(vec![("the surge pod is now available", stage, &[&["Deployment: 3, record"]])]);
 }
 
 #[test]
-fn the_mark_is_taken_off_a_victim_that_stays() {
+fn deletion_cost_is_removed_if_pod_is_not_evicted() {
     let stage = waiting(&["a"]).with(|stage| {
         released(stage, 0, "Abandoned");
         stage.deployment.surge = None;
         stage.scaled(3);
     });
-    let plan = stage.plan_closely();
+    let plan = stage.plan_with_live_read();
     let [crate::action::Action::PatchPod { changes, .. }] = &plan.sequences.concat()[..] else {
-        panic!("{:?}", in_words(&plan));
+        panic!("{:?}", describe_plan(&plan));
     };
     assert!(changes.len() == 2 && changes.values().all(Option::is_none), "{changes:?}");
 }
 
 #[test]
-fn a_number_that_somebody_else_set_is_raised_once_more_and_then_left_to_them() {
+fn overwritten_replica_count_is_raised_again_only_once() {
     let set = |replicas: i32| waiting(&["a"]).with(move |stage| stage.scaled(replicas));
     let again = set(3).with(|stage| stage.record().renewed = true);
     let given_up: Expected<'_> = &[&["Deployment: no record", "a-auid: Released Reverted", "warning: HandoverFailed"]];
@@ -127,7 +127,7 @@ fn a_number_that_somebody_else_set_is_raised_once_more_and_then_left_to_them() {
 }
 
 #[test]
-fn a_surge_without_protection_is_put_back_at_once() {
+fn surge_ends_immediately_when_protection_is_disabled() {
     let released: &[&str] = &["a-auid: Released NotNeeded", "event: EvictionReleased"];
     let back: &[&str] = &["Deployment: 3, no record", "event: SurgeEnded"];
     let by_restart = |stage: Stage| {
@@ -151,7 +151,7 @@ fn a_surge_without_protection_is_put_back_at_once() {
 }
 
 #[test]
-fn a_surge_does_not_end_where_the_hold_that_it_was_made_for_is_not_seen() {
+fn surge_continues_while_its_hold_is_missing_from_cache() {
     let unseen = waiting(&["a"]).with(|stage| stage.holds.clear());
     let deleted = unseen.clone().with(|stage| stage.now = after(362));
     check(vec![
@@ -161,9 +161,9 @@ fn a_surge_does_not_end_where_the_hold_that_it_was_made_for_is_not_seen() {
 }
 
 #[test]
-fn a_victim_that_goes_by_itself_is_accounted_for() {
+fn pod_deleted_during_hold_gets_correct_outcome() {
     let gone = |stage: Stage| stage.with(|stage| drop(stage.pods.remove(0)));
-    let served = || gone(Stage::surged(&["a"], 1).standing_in("d", 3));
+    let served = || gone(Stage::surged(&["a"], 1).with_surge_pod("d", 3));
     let alone = || gone(Stage::surged(&["a"], 1));
     let word = |stage: Stage| stage.words()[0][0].clone();
     assert_eq!(word(served()), "a-auid: Released HandedOver", "enough other pods are available");

@@ -7,7 +7,7 @@ use crate::view::hold::{HoldTrigger, Outcome};
 
 /// Returns a state in which the eviction of `c` was abandoned an hour ago, and that of `a` was just requested.
 fn given_up_before() -> Stage {
-    Stage::asked(&["c", "a"]).with(|stage| {
+    Stage::requested(&["c", "a"]).with(|stage| {
         let status = stage.holds[0].status.clone();
         stage.holds[0].status = status.released(Outcome::Abandoned, String::new(), after(-3600));
         stage.leaving.retain(|node| *node == "node-a");
@@ -16,13 +16,13 @@ fn given_up_before() -> Stage {
 
 fn surge_of(plan: &Plan) -> Option<SurgeRecord> {
     plan.sequences.concat().into_iter().find_map(|action| match action {
-        Action::Surge { record, .. } | Action::NoteSurge { record, .. } => record,
+        Action::Surge { record, .. } | Action::UpdateSurgeRecord { record, .. } => record,
         _ => None,
     })
 }
 
 #[test]
-fn a_victim_that_was_given_up_serves_like_any_other_pod_in_later_surges() {
+fn pod_of_abandoned_hold_counts_in_later_surges() {
     let stage = given_up_before();
     assert_eq!(surge_of(&stage.plan()).map(|record| record.floor), Some(3), "pod c counts as available");
 
@@ -33,9 +33,9 @@ fn a_victim_that_was_given_up_serves_like_any_other_pod_in_later_surges() {
         stage.holds[1].status.restarted_at = Some(after(2));
         stage.mark_for_scale_down("a");
     });
-    let waiting = surged.clone().rest();
+    let waiting = surged.clone().apply_status_updates();
     assert_eq!(waiting.words(), [[""; 0]; 0], "a release needs a surge pod, which does not exist yet");
-    let served = surged.standing_in("d", 3);
+    let served = surged.with_surge_pod("d", 3);
     let let_go: Expected<'_> = &[&["Deployment: 3, record", "a-auid: Released HandedOver", "event: EvictionReleased"]];
     let gone = served.clone().with(|stage| {
         let record = stage.record();
@@ -63,8 +63,8 @@ fn cordoned(victims: &[&'static str]) -> Stage {
 }
 
 #[test]
-fn victims_that_nobody_asks_for_go_one_after_the_other_with_a_replica_less() {
-    let both = cordoned(&["a", "b"]).standing_in("d", 3);
+fn proactive_handover_scales_down_one_pod_at_a_time() {
+    let both = cordoned(&["a", "b"]).with_surge_pod("d", 3);
     let first = both.clone().with(|stage| {
         stage.values.remove("b");
         stage.find("b").expect("it stands").scale_down_mark = ScaleDownMark::Free;
@@ -77,7 +77,7 @@ fn victims_that_nobody_asks_for_go_one_after_the_other_with_a_replica_less() {
         let status = stage.holds[0].status.clone();
         stage.holds[0].status = status.released(Outcome::HandedOver, String::new(), stage.now);
     });
-    let going = going.rest();
+    let going = going.apply_status_updates();
     let gone = going.clone().with(|stage| stage.pods[0].terminating = true);
     let busy = gone.clone().with(|stage| stage.deployment.status.replicas = 4);
     let asked = both.clone().with(|stage| {
@@ -90,7 +90,7 @@ fn victims_that_nobody_asks_for_go_one_after_the_other_with_a_replica_less() {
     check(vec![
         (
             "a scale-down could remove either pod",
-            both.with(|stage| stage.find("d").expect("it is there").ready_since = None).rest(),
+            both.with(|stage| stage.find("d").expect("it is there").ready_since = None).apply_status_updates(),
             &[&["b: patch"]],
         ),
         ("the first pod", first, let_go),
@@ -104,11 +104,11 @@ fn victims_that_nobody_asks_for_go_one_after_the_other_with_a_replica_less() {
 }
 
 #[test]
-fn the_hold_of_a_victim_that_nobody_asked_for_is_never_released_for_nothing() {
+fn unrequested_hold_is_deleted_instead_of_released() {
     let late = cordoned(&["a"]).with(|stage| stage.now = after(600));
     let asked = late.clone().with(|stage| stage.holds[0].status.last_requested_at = Some(after(599)));
     let forgotten = late.clone().with(|stage| stage.holds.clear());
-    let stays = cordoned(&["a"]).rest().with(|stage| {
+    let stays = cordoned(&["a"]).apply_status_updates().with(|stage| {
         stage.now = after(500);
         stage.cordoned.clear();
     });
@@ -127,8 +127,8 @@ fn the_hold_of_a_victim_that_nobody_asked_for_is_never_released_for_nothing() {
 }
 
 #[test]
-fn an_eviction_request_that_was_withdrawn_keeps_no_surge() {
-    let stage = Stage::surged(&["a"], 1).rest().with(|stage| {
+fn withdrawn_eviction_request_ends_surge() {
+    let stage = Stage::surged(&["a"], 1).apply_status_updates().with(|stage| {
         stage.holds[0].spec.trigger = HoldTrigger::EvictionRequest;
         stage.now = after(360);
     });
@@ -136,7 +136,7 @@ fn an_eviction_request_that_was_withdrawn_keeps_no_surge() {
 }
 
 #[test]
-fn a_surge_does_not_wait_for_a_pod_that_is_gone_with_its_hold() {
+fn surge_ends_when_pod_and_hold_are_deleted() {
     let deleted = Stage::surged(&["a"], 1).with(|stage| stage.holds.clear());
     let gone = deleted.clone().with(|stage| drop(stage.pods.remove(0)));
     check(vec![

@@ -31,12 +31,12 @@ fn surged(original: Option<i32>, replicas: i32) -> Stage {
     })
 }
 
-fn governed(autoscaler: AutoscalerView) -> Stage {
-    Stage::asked(&["a"]).with(|stage| stage.autoscaler = Some(autoscaler))
+fn with_autoscaler(autoscaler: AutoscalerView) -> Stage {
+    Stage::requested(&["a"]).with(|stage| stage.autoscaler = Some(autoscaler))
 }
 
 #[test]
-fn the_minimum_is_raised_over_the_replicas_that_there_are() {
+fn minimum_is_raised_above_current_replicas() {
     let begun = |number: &str| -> Vec<Vec<String>> {
         let words = ["a-auid: Active AwaitingSurge", "event: EvictionHeld", number, "event: HandoverStarted"];
         vec![words.map(str::to_owned).into()]
@@ -50,10 +50,10 @@ fn the_minimum_is_raised_over_the_replicas_that_there_are() {
         ("up to the maximum", autoscaler(Some(1), 4), "HorizontalPodAutoscaler: 4, record"),
     ];
     for (name, autoscaler, number) in table {
-        assert_eq!(governed(autoscaler).words(), begun(number), "{name}");
+        assert_eq!(with_autoscaler(autoscaler).words(), begun(number), "{name}");
     }
-    let many = governed(autoscaler(Some(1), 4)).with(|stage| {
-        stage.ask("b", 1);
+    let many = with_autoscaler(autoscaler(Some(1), 4)).with(|stage| {
+        stage.request_eviction("b", 1);
         stage.protection.as_mut().expect("it is protected").settings.surge_replicas = 2;
     });
     let words = many.words().concat();
@@ -61,18 +61,18 @@ fn the_minimum_is_raised_over_the_replicas_that_there_are() {
 }
 
 #[test]
-fn without_room_a_hold_that_has_begun_says_so() {
+fn hold_is_blocked_if_autoscaler_is_at_maximum_or_paused() {
     let blocked: Expected<'_> =
         &[&["a-auid: Active HandoverBlocked", "event: EvictionHeld", "warning: HandoverBlocked"]];
     check(vec![
-        ("at the maximum", governed(autoscaler(Some(1), 3)), blocked),
-        ("paused", governed(AutoscalerView { paused: true, ..autoscaler(Some(1), 9) }), blocked),
+        ("at the maximum", with_autoscaler(autoscaler(Some(1), 3)), blocked),
+        ("paused", with_autoscaler(AutoscalerView { paused: true, ..autoscaler(Some(1), 9) }), blocked),
     ]);
 }
 
 #[test]
-fn the_minimum_goes_back_with_the_victim_and_then_the_replicas() {
-    let served = |original| surged(original, 4).standing_in("d", 3);
+fn minimum_is_restored_before_replicas_are_scaled_down() {
+    let served = |original| surged(original, 4).with_surge_pod("d", 3);
     let released = &["a-auid: Released HandedOver", "event: EvictionReleased"];
     let follow: Expected<'_> = &[&["web: scale to 3", "a-auid: Released HandedOver", "event: EvictionReleased"]];
     let due = |stage: &mut Stage| {
@@ -111,18 +111,18 @@ fn the_minimum_goes_back_with_the_victim_and_then_the_replicas() {
 }
 
 #[test]
-fn what_the_autoscaler_scales_up_by_itself_is_left_to_it() {
+fn replicas_added_for_load_are_not_scaled_down() {
     let busy = surged(Some(1), 6).with(|stage| drop(stage.pods.remove(0)));
-    let busy = busy.standing_in("d", 3);
+    let busy = busy.with_surge_pod("d", 3);
     let word = busy.words().concat();
     assert!(word.contains(&"HorizontalPodAutoscaler: 1, no record".to_owned()), "{word:?}");
     assert!(!word.iter().any(|word| word.contains("scale to")), "{word:?}");
-    let quiet = surged(Some(1), 4).with(|stage| drop(stage.pods.remove(0))).standing_in("d", 3);
+    let quiet = surged(Some(1), 4).with(|stage| drop(stage.pods.remove(0))).with_surge_pod("d", 3);
     assert!(quiet.words().concat().contains(&"web: scale to 3".to_owned()), "scaled down from the raised minimum");
 }
 
 #[test]
-fn a_minimum_that_somebody_set_back_is_raised_from_the_replicas_without_the_stand_ins() {
+fn reverted_minimum_is_raised_excluding_surge_pods() {
     let set = |minimum, replicas| {
         surged(Some(1), replicas).with(move |stage| {
             stage.autoscaler.as_mut().expect("there is one").minimum = Some(minimum);
@@ -135,12 +135,13 @@ fn a_minimum_that_somebody_set_back_is_raised_from_the_replicas_without_the_stan
 }
 
 #[test]
-fn a_surge_on_what_does_not_govern_any_more_is_put_back_first() {
-    let came = Stage::surged(&["a"], 1).rest().with(|stage| stage.autoscaler = Some(autoscaler(Some(1), 9)));
+fn surge_on_former_scale_target_is_ended_first() {
+    let came =
+        Stage::surged(&["a"], 1).apply_status_updates().with(|stage| stage.autoscaler = Some(autoscaler(Some(1), 9)));
     let first: Expected<'_> =
         &[&["a-auid: Active ReplacementNotCreated", "Deployment: 3, no record", "event: SurgeEnded"]];
     let then = came.clone().with(|stage| {
-        let plan = stage.plan_closely().sequences.concat();
+        let plan = stage.plan_with_live_read().sequences.concat();
         let Some(crate::action::Action::UpdateHold { status, .. }) = plan.first() else { panic!("{plan:?}") };
         stage.holds[0].status = status.clone();
         stage.deployment.surge = None;
@@ -161,11 +162,11 @@ fn a_surge_on_what_does_not_govern_any_more_is_put_back_first() {
 }
 
 #[test]
-fn a_pod_that_fills_the_maximum_stands_in_for_one_victim() {
-    let stage = Stage::surged(&["a", "b"], 1).standing_in("d", 3).with(|stage| {
+fn spare_pod_at_maximum_releases_only_one_hold() {
+    let stage = Stage::surged(&["a", "b"], 1).with_surge_pod("d", 3).with(|stage| {
         (stage.deployment.surge, stage.autoscaler) = (None, Some(autoscaler(Some(4), 4)));
         stage.holds.iter_mut().for_each(|hold| hold.status.restarted_at = None);
     });
-    let words = crate::testing::in_words(&stage.plan()).concat();
+    let words = crate::testing::describe_plan(&stage.plan()).concat();
     assert_eq!(words.iter().filter(|word| word.ends_with("HandedOver")).count(), 1, "{words:?}");
 }

@@ -14,8 +14,8 @@ use std::collections::BTreeSet;
 use jiff::Timestamp;
 
 use self::belay::{Leader, Replica};
-use self::laws::Laws;
-use crate::cost::{CostOwner, CostPod, Readiness, VICTIM, removal};
+use self::laws::Invariants;
+use crate::cost::{CostOwner, CostPod, HELD_POD_COST, Readiness, removal};
 use crate::handover::LivePod;
 use crate::ownership::{Key, Record};
 use crate::testing::{after, deployment, pod, replica_set};
@@ -31,7 +31,7 @@ const REPLICAS: i32 = 3;
 #[derive(Clone, Debug)]
 struct Config {
     /// `surgeReplicas`.
-    most: i32,
+    max_surge: i32,
     min_ready: i32,
     /// `readinessDeadlineSeconds`.
     limit: u32,
@@ -83,7 +83,7 @@ struct World {
     history: Vec<Cluster>,
     replicas: [Replica; 2],
     leaders: [Leader; 2],
-    laws: Laws,
+    invariants: Invariants,
 }
 
 impl Cluster {
@@ -211,7 +211,7 @@ impl Pod {
     }
 
     fn is_marked(&self) -> bool {
-        self.record.written(&Key::annotation(crate::cost::COST_ANNOTATION)) == Some(&VICTIM.to_string())
+        self.record.written(&Key::annotation(crate::cost::COST_ANNOTATION)) == Some(&HELD_POD_COST.to_string())
     }
 }
 
@@ -227,9 +227,9 @@ impl World {
             history: Vec::new(),
             replicas: Default::default(),
             leaders: Default::default(),
-            laws: Laws::default(),
+            invariants: Invariants::default(),
         };
-        world.see();
+        world.checkpoint();
         for _ in 0..20 {
             world.round();
         }
@@ -242,7 +242,7 @@ impl World {
     }
 
     /// Checks the invariants and records the cluster state for the caches. Called after each step.
-    fn see(&mut self) {
+    fn checkpoint(&mut self) {
         self.check();
         self.history.push(self.cluster.clone());
     }
@@ -276,7 +276,7 @@ impl World {
             deployment.replicas = wanted;
             deployment.generation += 1;
             self.cluster.deployment_written();
-            self.see();
+            self.checkpoint();
         }
     }
 
@@ -299,7 +299,7 @@ impl World {
         if *status != before {
             cluster.deployment_written();
         }
-        self.see();
+        self.checkpoint();
     }
 
     /// Runs the ReplicaSet controller once.
@@ -320,7 +320,7 @@ impl World {
                 self.cluster.delete(at, self.time);
             }
         }
-        self.see();
+        self.checkpoint();
     }
 
     fn create_pod(&mut self) {
@@ -362,7 +362,7 @@ impl World {
                 self.cluster.pod_written(at);
             }
         }
-        self.see();
+        self.checkpoint();
     }
 }
 

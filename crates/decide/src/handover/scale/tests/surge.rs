@@ -4,11 +4,11 @@ use super::*;
 use crate::action::Action;
 
 #[test]
-fn the_replicas_are_raised_for_the_first_victim() {
+fn first_hold_starts_surge() {
     let expected: &[&[&str]] =
         &[&["a-auid: Active AwaitingSurge", "event: EvictionHeld", "Deployment: 4, record", "event: HandoverStarted"]];
-    check(vec![("one held pod", Stage::asked(&["a"]), expected)]);
-    let plan = Stage::asked(&["a"]).plan();
+    check(vec![("one held pod", Stage::requested(&["a"]), expected)]);
+    let plan = Stage::requested(&["a"]).plan();
     let raised = plan.sequences.concat().into_iter().find_map(|action| match action {
         Action::Surge { record, object, .. } => Some((object.resource_version, record)),
         _ => None,
@@ -20,9 +20,9 @@ fn the_replicas_are_raised_for_the_first_victim() {
 }
 
 #[test]
-fn a_number_is_written_as_whom_the_policy_names() {
+fn replica_count_uses_policy_field_manager() {
     let managers = |manager: Option<&str>| {
-        let stage = Stage::asked(&["a"]).with(|stage| {
+        let stage = Stage::requested(&["a"]).with(|stage| {
             let settings = &mut stage.protection.as_mut().expect("it is protected").settings;
             settings.field_manager = manager.map(str::to_owned);
         });
@@ -38,8 +38,8 @@ fn a_number_is_written_as_whom_the_policy_names() {
 }
 
 #[test]
-fn a_refused_surge_is_said_in_the_hold() {
-    let stage = Stage::asked(&["a"]).with(|stage| stage.refused = Some("missing permission"));
+fn rejected_surge_is_reported_in_hold() {
+    let stage = Stage::requested(&["a"]).with(|stage| stage.refused = Some("missing permission"));
     let told = stage.plan().sequences.concat().into_iter().find_map(|action| match action {
         Action::UpdateHold { status, .. } => Some((status.reason, status.message)),
         _ => None,
@@ -49,9 +49,9 @@ fn a_refused_surge_is_said_in_the_hold() {
 }
 
 #[test]
-fn a_surge_is_as_large_as_there_are_victims_and_the_policy_allows() {
+fn surge_size_is_hold_count_capped_by_policy() {
     let of = |victims: &[&'static str], most| {
-        Stage::asked(victims).with(|stage| {
+        Stage::requested(victims).with(|stage| {
             stage.protection.as_mut().expect("it is protected").settings.surge_replicas = most;
         })
     };
@@ -66,7 +66,7 @@ fn a_surge_is_as_large_as_there_are_victims_and_the_policy_allows() {
         stage.protection.as_mut().expect("it is protected").settings.surge_replicas = 2;
     });
     assert_eq!(raised(grown.clone()), "Deployment: 5, record", "more pods are held");
-    let action = grown.plan_closely().sequences.concat();
+    let action = grown.plan_with_live_read().sequences.concat();
     let record_then = action.iter().find_map(|action| match action {
         Action::Surge { record, .. } => record.clone(),
         _ => None,
@@ -76,8 +76,8 @@ fn a_surge_is_as_large_as_there_are_victims_and_the_policy_allows() {
 }
 
 #[test]
-fn a_surge_begins_only_from_rest() {
-    let bent = |bend: fn(&mut Stage)| Stage::asked(&["a"]).with(bend);
+fn surge_waits_for_rollout_to_complete() {
+    let bent = |bend: fn(&mut Stage)| Stage::requested(&["a"]).with(bend);
     let waits = |reason: &'static str| -> Vec<Vec<String>> {
         vec![vec![format!("a-auid: Active {reason}"), "event: EvictionHeld".into()]]
     };
@@ -104,7 +104,7 @@ fn a_surge_begins_only_from_rest() {
     ];
     for (name, stage, reason) in table {
         assert_eq!(stage.words(), waits(reason), "{name}");
-        assert_eq!(stage.rest().words(), [[""; 0]; 0], "{name}: a second reconcile writes nothing");
+        assert_eq!(stage.apply_status_updates().words(), [[""; 0]; 0], "{name}: a second reconcile writes nothing");
     }
     let broken = bent(|stage| {
         stage.deployment.status.available = 2;
@@ -118,14 +118,14 @@ fn a_surge_begins_only_from_rest() {
 }
 
 #[test]
-fn the_victim_is_marked_as_soon_as_the_surge_is_seen() {
+fn held_pod_gets_lowest_cost_once_surge_is_observed() {
     let stage = Stage::surged(&["a"], 1).with(|stage| {
         stage.values.clear();
         stage.find("a").expect("it stands").scale_down_mark = ScaleDownMark::Free;
         stage.holds[0].status.restarted_at = None;
     });
     let expected: &[&[&str]] = &[&["Deployment: record", "a: patch"], &["a-auid: Active ReplacementNotCreated"]];
-    let changes = stage.plan_closely().sequences.concat().into_iter().find_map(|action| match action {
+    let changes = stage.plan_with_live_read().sequences.concat().into_iter().find_map(|action| match action {
         Action::PatchPod { changes, .. } => Some(changes),
         _ => None,
     });
@@ -142,8 +142,8 @@ fn the_victim_is_marked_as_soon_as_the_surge_is_seen() {
 }
 
 #[test]
-fn a_victim_waits_until_as_many_others_are_available_as_were() {
-    let bent = |bend: fn(&mut Stage)| Stage::surged(&["a"], 1).standing_in("d", 3).with(bend);
+fn hold_waits_until_availability_is_restored() {
+    let bent = |bend: fn(&mut Stage)| Stage::surged(&["a"], 1).with_surge_pod("d", 3).with(bend);
     let table = [
         ("the surge pod does not exist", Stage::surged(&["a"], 1), "ReplacementNotCreated"),
         (
@@ -173,26 +173,27 @@ fn a_victim_waits_until_as_many_others_are_available_as_were() {
         ),
     ];
     for (name, stage, reason) in table {
-        let stage = stage.rest();
+        let stage = stage.apply_status_updates();
         assert_eq!(stage.holds[0].status.reason, reason, "{name}");
         assert_eq!(stage.words(), [[""; 0]; 0], "{name}: a second reconcile writes nothing");
         assert!(stage.plan().wake_at.is_some_and(|at| at > stage.now), "{name}: the hold is requeued");
     }
-    let minute = bent(|stage| stage.deployment.min_ready_seconds = 60).rest();
+    let minute = bent(|stage| stage.deployment.min_ready_seconds = 60).apply_status_updates();
     assert_eq!(minute.plan().wake_at, Some(after(63)), "when the surge pod becomes available");
 }
 
 #[test]
-fn pods_that_served_before_the_surge_count_wherever_they_are() {
-    let stage = Stage::surged(&["a"], 1).standing_in("d", 3).with(|stage| stage.leaving.extend(["node-b", "node-c"]));
+fn pods_ready_before_surge_count_on_any_node() {
+    let stage =
+        Stage::surged(&["a"], 1).with_surge_pod("d", 3).with(|stage| stage.leaving.extend(["node-b", "node-c"]));
     assert_eq!(stage.words()[0][0], "Deployment: 3, record");
 }
 
 #[test]
-fn the_last_victim_goes_with_the_scale_back() {
-    let stage = Stage::surged(&["a"], 1).standing_in("d", 3);
+fn last_held_pod_is_removed_by_scale_down() {
+    let stage = Stage::surged(&["a"], 1).with_surge_pod("d", 3);
     let expected: &[&[&str]] = &[&["Deployment: 3, record", "a-auid: Released HandedOver", "event: EvictionReleased"]];
-    let record_then = stage.plan_closely().sequences.concat().into_iter().find_map(|action| match action {
+    let record_then = stage.plan_with_live_read().sequences.concat().into_iter().find_map(|action| match action {
         Action::Surge { record, .. } => record,
         _ => None,
     });
@@ -220,8 +221,8 @@ fn the_last_victim_goes_with_the_scale_back() {
 }
 
 #[test]
-fn of_several_victims_all_but_the_last_go_with_their_evictors() {
-    let first = Stage::surged(&["a", "b"], 1).standing_in("d", 3);
+fn all_held_pods_except_the_last_are_evicted_by_clients() {
+    let first = Stage::surged(&["a", "b"], 1).with_surge_pod("d", 3);
     let released: &[&[&str]] = &[&["Deployment: record", "a-auid: Released HandedOver", "event: EvictionReleased"]];
     let let_go = first.clone().with(|stage| {
         stage.record().released = vec!["a-uid".into()];
@@ -229,8 +230,8 @@ fn of_several_victims_all_but_the_last_go_with_their_evictors() {
         stage.holds[0].status.phase = Phase::Released;
         stage.holds[0].status.reason = "HandedOver".into();
     });
-    let waiting = let_go.clone().rest();
-    let replaced = waiting.clone().with(|stage| drop(stage.pods.remove(0))).standing_in("e", 9);
+    let waiting = let_go.clone().apply_status_updates();
+    let replaced = waiting.clone().with(|stage| drop(stage.pods.remove(0))).with_surge_pod("e", 9);
     let last: &[&[&str]] = &[
         &["a-auid: Completed HandedOver"],
         &["Deployment: 3, record", "b-buid: Released HandedOver", "event: EvictionReleased"],
@@ -243,8 +244,8 @@ fn of_several_victims_all_but_the_last_go_with_their_evictors() {
 }
 
 #[test]
-fn a_victim_is_left_to_its_evictor_where_a_scale_down_would_take_another_pod() {
-    let bent = |bend: fn(&mut Stage)| Stage::surged(&["a"], 1).standing_in("d", 3).with(bend);
+fn no_scale_down_if_it_would_remove_another_pod() {
+    let bent = |bend: fn(&mut Stage)| Stage::surged(&["a"], 1).with_surge_pod("d", 3).with(bend);
     let released: &[&[&str]] = &[&["Deployment: record", "a-auid: Released HandedOver", "event: EvictionReleased"]];
     let user = |stage: &mut Stage| {
         stage.values.insert("a", 7);

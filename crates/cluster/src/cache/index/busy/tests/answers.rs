@@ -3,109 +3,110 @@
 use super::*;
 
 #[test]
-fn of_two_rules_that_select_a_pod_the_first_governs_until_it_selects_it_no_more() {
+fn first_matching_rule_governs_pod() {
     let cluster = Cluster::new();
     cluster.pods(PLAIN).apply(pod("w", "p-1", 0));
-    assert_eq!(cluster.ask("ci", "w").governed, Some("plain p-1".into()));
+    assert_eq!(cluster.query("ci", "w").governed, Some("plain p-1".into()));
     cluster.pods(MEMBER).apply(pod("w", "p-1", 0));
-    assert_eq!(cluster.ask("ci", "w").governed, Some("member p-1".into()), "whichever watch comes first");
+    assert_eq!(cluster.query("ci", "w").governed, Some("member p-1".into()), "whichever watch comes first");
     cluster.pods(MEMBER).delete(pod("w", "p-1", 0));
-    assert_eq!(cluster.ask("ci", "w").governed, Some("plain p-1".into()), "its labels were changed");
+    assert_eq!(cluster.query("ci", "w").governed, Some("plain p-1".into()), "its labels were changed");
     cluster.pods(PLAIN).delete(pod("w", "p-1", 0));
-    assert_eq!(cluster.ask("ci", "w"), Answer::default());
-    assert_eq!(cluster.ask("other", "w"), Answer::default());
+    assert_eq!(cluster.query("ci", "w"), QueryResult::default());
+    assert_eq!(cluster.query("other", "w"), QueryResult::default());
     assert!(cluster.index.is_empty());
 }
 
 #[test]
-fn an_owner_is_the_pods_by_its_uid() {
+fn owner_is_matched_by_uid() {
     let cluster = Cluster::new();
     cluster.pods(RUNNER).apply(controlled(pod("w", "p-1", 0), runner(), "r", "r-1"));
-    assert_eq!(cluster.ask("ci", "w").owner, None, "not seen yet");
+    assert_eq!(cluster.query("ci", "w").owner, None, "not seen yet");
     cluster.owners(runner()).apply(owner("ci", "r", "r-1"));
-    assert_eq!(cluster.ask("ci", "w").owner, Some("r-1".into()));
+    assert_eq!(cluster.query("ci", "w").owner, Some("r-1".into()));
     cluster.owners(runner()).apply(owner("ci", "r", "r-2"));
-    assert_eq!(cluster.ask("ci", "w").owner, None, "a recreated owner does not own the old pod");
+    assert_eq!(cluster.query("ci", "w").owner, None, "a recreated owner does not own the old pod");
     cluster.pods(RUNNER).apply(controlled(pod("w", "p-2", 5), runner(), "r", "r-2"));
-    assert_eq!(cluster.ask("ci", "w").owner, Some("r-2".into()), "it owns the recreated pod");
+    assert_eq!(cluster.query("ci", "w").owner, Some("r-2".into()), "it owns the recreated pod");
     cluster.owners(runner()).delete(owner("ci", "r", "r-2"));
-    assert_eq!(cluster.ask("ci", "w").owner, None);
+    assert_eq!(cluster.query("ci", "w").owner, None);
 }
 
 #[test]
-fn an_owner_of_another_kind_or_namespace_is_not_asked() {
+fn owner_of_other_kind_or_namespace_is_ignored() {
     let cluster = Cluster::new();
     cluster.pods(RUNNER).apply(controlled(pod("w", "p-1", 0), pool(), "r", "r-1"));
     cluster.owners(pool()).apply(owner("ci", "r", "r-1"));
-    assert_eq!(cluster.ask("ci", "w").owner, None, "the rule reads a Runner");
+    assert_eq!(cluster.query("ci", "w").owner, None, "the rule reads a Runner");
     cluster.pods(RUNNER).apply(controlled(pod("w", "p-1", 0), runner(), "r", "r-1"));
     cluster.owners(runner()).apply(owner("other", "r", "r-1"));
-    assert_eq!(cluster.ask("ci", "w").owner, None);
+    assert_eq!(cluster.query("ci", "w").owner, None);
 }
 
 #[test]
-fn an_owner_two_hops_away_is_found_through_what_it_controls() {
+fn indirect_owner_is_found_through_intermediate_owner() {
     let cluster = Cluster::new();
     cluster.pods(MEMBER).apply(controlled(pod("w", "p-1", 0), set(), "s", "s-1"));
     cluster.owners(pool()).apply(owner("", "p", "pool-1"));
-    assert_eq!(cluster.ask("ci", "w").owner, None, "the intermediate owner is not cached yet");
+    assert_eq!(cluster.query("ci", "w").owner, None, "the intermediate owner is not cached yet");
     let led_by = |uid: &str| Owner {
         controller: Some(ControllerRef { kind: pool(), name: "p".into(), uid: uid.into() }),
         ..owner("ci", "s", "s-1")
     };
     cluster.owners(set()).apply(led_by("pool-1"));
-    assert_eq!(cluster.ask("ci", "w").owner, Some("pool-1".into()));
+    assert_eq!(cluster.query("ci", "w").owner, Some("pool-1".into()));
     cluster.owners(set()).apply(led_by("pool-0"));
-    assert_eq!(cluster.ask("ci", "w").owner, None, "it has another controller now");
+    assert_eq!(cluster.query("ci", "w").owner, None, "it has another controller now");
     cluster.owners(set()).apply(owner("ci", "s", "s-1"));
-    assert_eq!(cluster.ask("ci", "w").owner, None, "it has none any more");
+    assert_eq!(cluster.query("ci", "w").owner, None, "it has none any more");
 }
 
 #[test]
-fn an_owner_of_the_cluster_is_found_from_any_namespace() {
+fn cluster_scoped_owner_is_found_from_any_namespace() {
     let cluster = Cluster::new();
     cluster.owners(pool()).apply(owner("", "p", "pool-1"));
     cluster.pods(WORKER).apply(controlled(pod("w", "p-1", 0), pool(), "p", "pool-1"));
     let elsewhere = BusyPod { namespace: "other".into(), ..pod("w", "p-2", 0) };
     cluster.pods(WORKER).apply(controlled(elsewhere, pool(), "p", "pool-1"));
-    assert_eq!(cluster.ask("ci", "w").owner, Some("pool-1".into()));
-    assert_eq!(cluster.ask("other", "w").owner, Some("pool-1".into()));
+    assert_eq!(cluster.query("ci", "w").owner, Some("pool-1".into()));
+    assert_eq!(cluster.query("other", "w").owner, Some("pool-1".into()));
 }
 
 #[test]
-fn a_new_pod_is_asked_about_before_it_is_known() {
+fn owner_is_found_for_uncached_new_pod() {
     let cluster = Cluster::new();
     cluster.owners(runner()).apply(owner("ci", "r", "r-1"));
     let rule = &cluster.index.rules()[RUNNER];
-    let found = |pod: BusyPod| cluster.index.owner_of_new(rule, &pod, |found| matches!(found, OwnerLookup::Owner(_)));
+    let found =
+        |pod: BusyPod| cluster.index.owner_of_new_pod(rule, &pod, |found| matches!(found, OwnerLookup::Owner(_)));
     assert!(found(controlled(pod("", "", 0), runner(), "r", "r-1")), "the server has yet to name it");
     assert!(!found(controlled(pod("", "", 0), runner(), "r", "r-0")));
 }
 
 #[test]
-fn linked_pods_count_as_long_as_they_work_for_this_very_pod() {
+fn linked_pod_counts_only_while_active_for_the_same_pod() {
     let table = [
-        ("created after the pod", linked("job", "w", 10), words(["job"])),
-        ("created in the same second", linked("job", "w", 0), words(["job"])),
-        ("older, so linked to an earlier pod with that name", linked("job", "w", -1), words([])),
-        ("finished", Linked { finished: true, ..linked("job", "w", 10) }, words([])),
-        ("linked to another pod", linked("job", "v", 10), words([])),
-        ("in another namespace", Linked { namespace: "other".into(), ..linked("job", "w", 10) }, words([])),
-        ("the pod itself", linked("w", "w", 10), words([])),
+        ("created after the pod", linked("job", "w", 10), quoted(["job"])),
+        ("created in the same second", linked("job", "w", 0), quoted(["job"])),
+        ("older, so linked to an earlier pod with that name", linked("job", "w", -1), quoted([])),
+        ("finished", LinkedPod { finished: true, ..linked("job", "w", 10) }, quoted([])),
+        ("linked to another pod", linked("job", "v", 10), quoted([])),
+        ("in another namespace", LinkedPod { namespace: "other".into(), ..linked("job", "w", 10) }, quoted([])),
+        ("the pod itself", linked("w", "w", 10), quoted([])),
     ];
     for (name, one, expected) in table {
         let cluster = Cluster::new();
         cluster.pods(RUNNER).apply(pod("w", "p-1", 0));
         cluster.linked("job-of").apply(one.clone());
         cluster.linked("task-of").apply(linked("task", "w", 10));
-        assert_eq!(cluster.ask("ci", "w").linked, expected, "{name}");
+        assert_eq!(cluster.query("ci", "w").linked, expected, "{name}");
         cluster.linked("job-of").delete(one);
-        assert_eq!(cluster.ask("ci", "w").linked, words([]), "{name}, gone");
+        assert_eq!(cluster.query("ci", "w").linked, quoted([]), "{name}, gone");
     }
 }
 
 #[test]
-fn a_linked_pod_that_is_relabelled_is_linked_to_the_other_alone() {
+fn relabeled_linked_pod_moves_to_new_target() {
     let cluster = Cluster::new();
     for (name, uid) in [("v", "p-1"), ("w", "p-2")] {
         cluster.pods(RUNNER).apply(pod(name, uid, 0));
@@ -113,17 +114,17 @@ fn a_linked_pod_that_is_relabelled_is_linked_to_the_other_alone() {
     cluster.linked("job-of").apply(linked("job", "v", 10));
     cluster.touched();
     cluster.linked("job-of").apply(linked("job", "w", 10));
-    assert_eq!(cluster.ask("ci", "v").linked, words([]));
-    assert_eq!(cluster.ask("ci", "w").linked, words(["job"]));
+    assert_eq!(cluster.query("ci", "v").linked, quoted([]));
+    assert_eq!(cluster.query("ci", "w").linked, quoted(["job"]));
     assert_eq!(cluster.touched(), ["ci/v", "ci/w"]);
     // The cached link is removed, regardless of the deleted object's final state.
     cluster.linked("job-of").delete(linked("job", "v", 10));
-    assert_eq!(cluster.ask("ci", "w").linked, words([]));
+    assert_eq!(cluster.query("ci", "w").linked, quoted([]));
     assert_eq!(cluster.touched(), ["ci/w"]);
 }
 
 #[test]
-fn holds_of_busy_pods_and_of_handovers_are_kept_apart() {
+fn busy_and_handover_holds_are_indexed_separately() {
     let cluster = Cluster::new();
     cluster.views().apply(hold("own-busy", HoldReason::Busy, "own", "web"));
     cluster.views().apply(hold("own-retire", HoldReason::Retire, "own", "web"));
@@ -132,25 +133,25 @@ fn holds_of_busy_pods_and_of_handovers_are_kept_apart() {
         let names = |holds: Vec<(&HoldView, Option<&PodView>)>| {
             holds.iter().map(|(hold, _)| hold.name.clone()).collect::<Vec<_>>()
         };
-        cluster.index.workload(&key, &crate::cache::index::DefaultPolicy::default(), |_, _, holds| names(holds))
+        cluster.index.with_workload(&key, &crate::cache::index::DefaultPolicy::default(), |_, _, holds| names(holds))
     };
     assert_eq!(handovers(&cluster), None, "a workload of that name has no handover");
     assert!(cluster.dirty.take_workloads().is_empty());
     cluster.views().apply(hold("own-1", HoldReason::Handover, "own", "web"));
     assert_eq!(handovers(&cluster), Some(vec!["own-1".into()]));
-    assert_eq!(cluster.ask("ci", "own").holds, ["own-busy".into(), "own-retire".into()].into());
+    assert_eq!(cluster.query("ci", "own").holds, ["own-busy".into(), "own-retire".into()].into());
     cluster.views().replace(vec![hold("own-1", HoldReason::Handover, "own", "web")]);
     assert_eq!(handovers(&cluster), Some(vec!["own-1".into()]));
-    assert!(cluster.ask("ci", "own").holds.is_empty());
+    assert!(cluster.query("ci", "own").holds.is_empty());
 }
 
 #[test]
-fn a_hold_that_another_one_of_its_name_replaces_is_forgotten() {
+fn hold_replaced_under_same_name_is_removed() {
     let cluster = Cluster::new();
     cluster.views().apply(hold("one", HoldReason::Busy, "v", "r"));
     cluster.views().apply(hold("one", HoldReason::Retire, "w", "r"));
-    assert!(cluster.ask("ci", "v").holds.is_empty());
-    assert_eq!(cluster.ask("ci", "w").holds, ["one".into()].into());
+    assert!(cluster.query("ci", "v").holds.is_empty());
+    assert_eq!(cluster.query("ci", "w").holds, ["one".into()].into());
     assert_eq!(cluster.touched(), ["ci/v", "ci/w"]);
     // The deleted object's final state differs from the cached one.
     cluster.views().delete(hold("one", HoldReason::Handover, "v", "r"));
@@ -158,17 +159,17 @@ fn a_hold_that_another_one_of_its_name_replaces_is_forgotten() {
 }
 
 #[test]
-fn the_hold_of_a_pod_is_found_by_reason_and_whole_uid() {
+fn hold_is_found_by_reason_and_full_uid() {
     let busy = hold("own-p1-busy", HoldReason::Busy, "own", "r");
     let all = [&busy];
-    let of = |reason, uid: &str| hold_of(&all, reason, &pod("own", uid, 0)).map(|hold| hold.name.as_str());
+    let of = |reason, uid: &str| find_hold(&all, reason, &pod("own", uid, 0)).map(|hold| hold.name.as_str());
     assert_eq!(of(HoldReason::Busy, "p-1"), Some("own-p1-busy"));
     assert_eq!(of(HoldReason::Retire, "p-1"), None);
     assert_eq!(of(HoldReason::Busy, "p-1-and-more"), None, "of another pod of that name");
 }
 
 #[test]
-fn pods_that_bear_hints_of_ours_are_known_by_name() {
+fn pods_with_hints_are_indexed_by_name() {
     let cluster = Cluster::new();
     cluster.views().apply(view("w", true));
     assert!(cluster.index.has_busy_hints(&PodKey::new("ci", "w")));
@@ -178,17 +179,17 @@ fn pods_that_bear_hints_of_ours_are_known_by_name() {
 }
 
 #[test]
-fn of_owners_and_linked_pods_is_kept_what_any_rule_reads() {
+fn owners_and_linked_pods_keep_fields_that_rules_read() {
     let cluster = Cluster::new();
     let whole = json!({"status": {"busy": true, "more": 1}, "spec": {}});
-    assert_eq!(cluster.owners(pool()).fields().read.of(&whole), json!({"status": {"busy": true}}));
-    assert_eq!(cluster.owners(set()).fields().read.of(&whole), json!({}), "no rule reads an intermediate owner");
-    assert_eq!(cluster.linked("job-of").fields().of(&whole), json!({"status": {"busy": true}}));
-    assert_eq!(cluster.linked("task-of").fields().of(&whole), json!({}), "the rule only counts them");
+    assert_eq!(cluster.owners(pool()).fields().read.project(&whole), json!({"status": {"busy": true}}));
+    assert_eq!(cluster.owners(set()).fields().read.project(&whole), json!({}), "no rule reads an intermediate owner");
+    assert_eq!(cluster.linked("job-of").fields().project(&whole), json!({"status": {"busy": true}}));
+    assert_eq!(cluster.linked("task-of").fields().project(&whole), json!({}), "the rule only counts them");
 }
 
 #[test]
-fn a_pod_lives_until_it_is_about_to_go() {
+fn pod_is_active_until_terminating_or_finished() {
     let table = [
         ("running", view("w", false), Some("p-1")),
         ("pending", PodView { phase: PodPhase::Pending, ..view("w", false) }, Some("p-1")),
@@ -199,12 +200,12 @@ fn a_pod_lives_until_it_is_about_to_go() {
     for (name, view, expected) in table {
         let cluster = Cluster::new();
         cluster.views().apply(view);
-        assert_eq!(cluster.ask("ci", "w").living.as_deref(), expected, "{name}");
+        assert_eq!(cluster.query("ci", "w").living.as_deref(), expected, "{name}");
     }
 }
 
 #[test]
-fn the_other_pods_of_an_owner_are_counted_where_it_may_be_deleted() {
+fn siblings_are_counted_only_if_rule_deletes_owner() {
     let cluster = Cluster::new();
     let of_owner = |name: &str, uid: &str| controlled(pod(name, uid, 0), runner(), "r", "r-1");
     cluster.pods(RUNNER).apply(of_owner("v", "p-1"));

@@ -31,7 +31,7 @@ fn controller_of(namespace: &str, reference: Option<&(KindNumber, &str, u8)>) ->
 
 /// A watch event.
 #[derive(Clone, Debug)]
-enum News<T> {
+enum WatchEvent<T> {
     Put(T),
     Gone(T),
     All(Vec<T>),
@@ -40,11 +40,11 @@ enum News<T> {
 #[derive(Clone, Debug)]
 #[expect(clippy::large_enum_variant, reason = "there are never many")]
 enum Change {
-    Pods(usize, News<BusyPod>),
-    Owners(KindNumber, News<Owner>),
-    Linked(&'static str, News<Linked>),
-    Holds(News<HoldView>),
-    Views(News<PodView>),
+    Pods(usize, WatchEvent<BusyPod>),
+    Owners(KindNumber, WatchEvent<Owner>),
+    Linked(&'static str, WatchEvent<LinkedPod>),
+    Holds(WatchEvent<HoldView>),
+    Views(WatchEvent<PodView>),
 }
 
 /// Objects by index (of the rule, kind or label), namespace and name.
@@ -59,12 +59,12 @@ impl<T> Default for List<T> {
 
 impl<T: Clone> List<T> {
     /// Applies an event, and returns the old and new objects under the names it affects.
-    fn take(&mut self, number: usize, news: &News<T>, name: impl Fn(&T) -> (&str, &str)) -> Vec<T> {
+    fn apply(&mut self, number: usize, news: &WatchEvent<T>, name: impl Fn(&T) -> (&str, &str)) -> Vec<T> {
         let key = |one: &T| (number, name(one).0.to_owned(), name(one).1.to_owned());
         match news {
-            News::Put(one) => self.0.insert(key(one), one.clone()).into_iter().chain([one.clone()]).collect(),
-            News::Gone(one) => self.0.remove(&key(one)).into_iter().chain([one.clone()]).collect(),
-            News::All(all) => {
+            WatchEvent::Put(one) => self.0.insert(key(one), one.clone()).into_iter().chain([one.clone()]).collect(),
+            WatchEvent::Gone(one) => self.0.remove(&key(one)).into_iter().chain([one.clone()]).collect(),
+            WatchEvent::All(all) => {
                 let (gone, kept) = std::mem::take(&mut self.0).into_iter().partition(|((of, ..), _)| *of == number);
                 let gone: BTreeMap<_, _> = gone;
                 self.0 = kept;
@@ -81,46 +81,46 @@ const LABELS: [&str; 2] = ["job-of", "task-of"];
 struct Model {
     pods: List<BusyPod>,
     owners: List<Owner>,
-    linked: List<Linked>,
+    linked: List<LinkedPod>,
     holds: List<HoldView>,
     views: List<PodView>,
 }
 
 impl Model {
     /// Applies a change, and returns the pods that it can affect.
-    fn take(&mut self, change: &Change) -> BTreeSet<String> {
+    fn apply(&mut self, change: &Change) -> BTreeSet<String> {
         let before = self.clone();
         match change {
             Change::Pods(rule, news) => {
-                let pods = self.pods.take(*rule, news, |pod| (&pod.namespace, &pod.name));
+                let pods = self.pods.apply(*rule, news, |pod| (&pod.namespace, &pod.name));
                 pods.iter().map(|pod| format!("{}/{}", pod.namespace, pod.name)).collect()
             }
             Change::Owners(kind, news) => {
-                let owners = self.owners.take(*kind, news, |owner| (&owner.namespace, &owner.name));
+                let owners = self.owners.apply(*kind, news, |owner| (&owner.namespace, &owner.name));
                 let uids: BTreeSet<_> = owners.into_iter().map(|owner| owner.uid).collect();
-                before.asking(&uids).union(&self.asking(&uids)).cloned().collect()
+                before.pods_owned_by(&uids).union(&self.pods_owned_by(&uids)).cloned().collect()
             }
             Change::Linked(label, news) => {
                 let number = LABELS.iter().position(|known| known == label).unwrap();
-                let pods = self.linked.take(number, news, |pod| (&pod.namespace, &pod.name));
+                let pods = self.linked.apply(number, news, |pod| (&pod.namespace, &pod.name));
                 pods.iter().map(|pod| format!("{}/{}", pod.namespace, pod.to)).collect()
             }
             Change::Holds(news) => {
-                let holds = self.holds.take(0, news, |hold| (&hold.namespace, &hold.name));
+                let holds = self.holds.apply(0, news, |hold| (&hold.namespace, &hold.name));
                 let of_busy = holds.iter().filter(|hold| hold.spec.reason != HoldReason::Handover);
                 of_busy.map(|hold| format!("{}/{}", hold.namespace, hold.spec.victim_name)).collect()
             }
             Change::Views(news) => {
-                let views = self.views.take(0, news, |view| (&view.namespace, &view.name));
+                let views = self.views.apply(0, news, |view| (&view.namespace, &view.name));
                 let named = views.iter().map(|view| format!("{}/{}", view.namespace, view.name));
-                let held = self.holds.0.values().filter(|_| matches!(news, News::All(_)));
+                let held = self.holds.0.values().filter(|_| matches!(news, WatchEvent::All(_)));
                 named.chain(held.map(|hold| format!("{}/{}", hold.namespace, hold.spec.victim_name))).collect()
             }
         }
     }
 
     /// Returns the pods that these UIDs own, directly or through an intermediate owner.
-    fn asking(&self, uids: &BTreeSet<Box<str>>) -> BTreeSet<String> {
+    fn pods_owned_by(&self, uids: &BTreeSet<Box<str>>) -> BTreeSet<String> {
         let controlled = |controller: Option<&ControllerRef>, by: &BTreeSet<Box<str>>| {
             controller.is_some_and(|controller| by.contains(&controller.uid))
         };
@@ -138,7 +138,7 @@ impl Model {
         (controller.kind == *kind && owner.uid == controller.uid).then_some(owner)
     }
 
-    fn ask(&self, rules: &[Rule], namespace: &str, name: &str) -> Answer {
+    fn query(&self, rules: &[Rule], namespace: &str, name: &str) -> QueryResult {
         let of_name = self
             .pods
             .0
@@ -157,22 +157,22 @@ impl Model {
             let label = LABELS.iter().position(|label| rule.spec.linked_label.as_deref() == Some(label));
             let of_label = self.linked.0.iter().filter(|((of, ..), _)| Some(*of) == label).map(|(_, one)| one);
             let to_pod = of_label.filter(|one| *one.namespace == *namespace && *one.to == *name);
-            let counts = |one: &&Linked| !one.finished && one.created >= pod.created && one.name != pod.name;
+            let counts = |one: &&LinkedPod| !one.finished && one.created >= pod.created && one.name != pod.name;
             to_pod.filter(counts).map(|one| one.object["is"].to_string()).collect()
         });
         let holds = self.holds.0.values().filter(|hold| {
             hold.spec.reason != HoldReason::Handover && hold.namespace == namespace && hold.spec.victim_name == name
         });
-        Answer {
+        QueryResult {
             governed: governed.map(|(rule, pod)| format!("{} {}", rule.spec.name, pod.uid)),
             owner: owner.map(|owner| owner.uid.to_string()),
             linked: linked.unwrap_or_default(),
-            living: self.living(namespace, name),
+            living: self.active_uid(namespace, name),
             holds: holds.map(|hold| hold.name.clone()).collect(),
         }
     }
 
-    fn living(&self, namespace: &str, name: &str) -> Option<String> {
+    fn active_uid(&self, namespace: &str, name: &str) -> Option<String> {
         let view = self.views.0.get(&(0, namespace.to_owned(), name.to_owned()))?;
         (!view.terminating && !view.is_finished()).then(|| view.uid.to_string())
     }
@@ -218,9 +218,9 @@ fn owners(kind: KindNumber) -> impl Strategy<Value = Owner> {
     )
 }
 
-fn links() -> impl Strategy<Value = Linked> {
+fn links() -> impl Strategy<Value = LinkedPod> {
     (namespaces(), names(), names(), 0..3_i64, any::<bool>()).prop_map(|(namespace, name, to, created, finished)| {
-        Linked { namespace: namespace.into(), finished, ..linked(name, to, created) }
+        LinkedPod { namespace: namespace.into(), finished, ..linked(name, to, created) }
     })
 }
 
@@ -245,39 +245,39 @@ fn views() -> impl Strategy<Value = PodView> {
 }
 
 /// Generates watch events. The object in a delete event can differ from the cached one.
-fn news<T: Clone + std::fmt::Debug + 'static>(
+fn watch_events<T: Clone + std::fmt::Debug + 'static>(
     one: impl Strategy<Value = T> + Clone + 'static,
-) -> BoxedStrategy<News<T>> {
+) -> BoxedStrategy<WatchEvent<T>> {
     prop_oneof![
-        5 => one.clone().prop_map(News::Put),
-        2 => one.clone().prop_map(News::Gone),
-        1 => proptest::collection::vec(one, 0..5).prop_map(News::All),
+        5 => one.clone().prop_map(WatchEvent::Put),
+        2 => one.clone().prop_map(WatchEvent::Gone),
+        1 => proptest::collection::vec(one, 0..5).prop_map(WatchEvent::All),
     ]
     .boxed()
 }
 
 fn changes() -> impl Strategy<Value = Change> {
     prop_oneof![
-        4 => (0..4_usize, news(pods().boxed())).prop_map(|(rule, news)| Change::Pods(rule, news)),
+        4 => (0..4_usize, watch_events(pods().boxed())).prop_map(|(rule, news)| Change::Pods(rule, news)),
         4 => (0..3_usize).prop_flat_map(|kind| {
-            news(owners(kind).boxed()).prop_map(move |news| Change::Owners(kind, news))
+            watch_events(owners(kind).boxed()).prop_map(move |news| Change::Owners(kind, news))
         }),
-        2 => (select(LABELS.to_vec()), news(links().boxed())).prop_map(|(label, news)| Change::Linked(label, news)),
-        1 => news(holds().boxed()).prop_map(Change::Holds),
-        1 => news(views().boxed()).prop_map(Change::Views),
+        2 => (select(LABELS.to_vec()), watch_events(links().boxed())).prop_map(|(label, news)| Change::Linked(label, news)),
+        1 => watch_events(holds().boxed()).prop_map(Change::Holds),
+        1 => watch_events(views().boxed()).prop_map(Change::Views),
     ]
 }
 
-fn feed<T>(mut sink: impl Sink<T>, news: News<T>) {
+fn feed<T>(mut sink: impl Sink<T>, news: WatchEvent<T>) {
     match news {
-        News::Put(one) => sink.apply(one),
-        News::Gone(one) => sink.delete(one),
-        News::All(all) => sink.replace(all),
+        WatchEvent::Put(one) => sink.apply(one),
+        WatchEvent::Gone(one) => sink.delete(one),
+        WatchEvent::All(all) => sink.replace(all),
     }
 }
 
 impl Cluster {
-    fn take(&self, change: Change) {
+    fn apply(&self, change: Change) {
         match change {
             Change::Pods(rule, news) => feed(self.pods(rule), news),
             Change::Owners(kind, news) => feed(self.owners(kinds()[kind].clone()), news),
@@ -288,9 +288,9 @@ impl Cluster {
     }
 
     /// Runs every query for every pod.
-    fn ask_all(&self) -> BTreeMap<String, (Answer, bool)> {
+    fn query_all(&self) -> BTreeMap<String, (QueryResult, bool)> {
         all_keys(|namespace, name| {
-            (self.ask(namespace, name), self.index.has_busy_hints(&PodKey::new(namespace, name)))
+            (self.query(namespace, name), self.index.has_busy_hints(&PodKey::new(namespace, name)))
         })
     }
 }
@@ -304,24 +304,24 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn whatever_comes_the_cache_answers_as_lists_do_and_has_looked_at_what_changed(
+    fn cache_matches_model_and_enqueues_changed_pods(
         changes in proptest::collection::vec(changes(), 1..60),
     ) {
         let (cluster, mut model) = (Cluster::new(), Model::default());
-        let mut before = cluster.ask_all();
+        let mut before = cluster.query_all();
         for change in changes {
-            let concerned = model.take(&change);
-            cluster.take(change.clone());
-            let now = cluster.ask_all();
+            let concerned = model.apply(&change);
+            cluster.apply(change.clone());
+            let now = cluster.query_all();
             let expected = all_keys(|namespace, name| {
-                (model.ask(cluster.index.rules(), namespace, name), model.has_busy_hints(namespace, name))
+                (model.query(cluster.index.rules(), namespace, name), model.has_busy_hints(namespace, name))
             });
             prop_assert_eq!(&now, &expected, "after {:?}", change);
             let touched: BTreeSet<_> = cluster.touched().into_iter().collect();
             for (key, answer) in &now {
                 // A change of `active_uid` only matters if the pod has holds.
                 let was = (before[key].0.holds.is_empty() && answer.0.holds.is_empty())
-                    .then(|| (Answer { living: answer.0.living.clone(), ..before[key].0.clone() }, before[key].1));
+                    .then(|| (QueryResult { living: answer.0.living.clone(), ..before[key].0.clone() }, before[key].1));
                 let same = was.as_ref().unwrap_or(&before[key]) == answer;
                 prop_assert!(same || touched.contains(key), "{} is missed after {:?}", key, change);
             }
@@ -329,40 +329,40 @@ proptest! {
             before = now;
         }
         for rule in 0..4 {
-            cluster.take(Change::Pods(rule, News::All(Vec::new())));
+            cluster.apply(Change::Pods(rule, WatchEvent::All(Vec::new())));
         }
         for kind in 0..3 {
-            cluster.take(Change::Owners(kind, News::All(Vec::new())));
+            cluster.apply(Change::Owners(kind, WatchEvent::All(Vec::new())));
         }
         for label in LABELS {
-            cluster.take(Change::Linked(label, News::All(Vec::new())));
+            cluster.apply(Change::Linked(label, WatchEvent::All(Vec::new())));
         }
-        cluster.take(Change::Holds(News::All(Vec::new())));
-        cluster.take(Change::Views(News::All(Vec::new())));
+        cluster.apply(Change::Holds(WatchEvent::All(Vec::new())));
+        cluster.apply(Change::Views(WatchEvent::All(Vec::new())));
         prop_assert!(cluster.index.is_empty(), "the cache still has entries for deleted objects");
     }
 
     #[test]
-    fn what_comes_and_goes_one_by_one_leaves_nothing(changes in proptest::collection::vec(changes(), 1..60)) {
+    fn deleting_each_object_empties_cache(changes in proptest::collection::vec(changes(), 1..60)) {
         let (cluster, mut model) = (Cluster::new(), Model::default());
         for change in changes {
-            model.take(&change);
-            cluster.take(change);
+            model.apply(&change);
+            cluster.apply(change);
         }
         for ((rule, ..), pod) in model.pods.0 {
-            cluster.take(Change::Pods(rule, News::Gone(pod)));
+            cluster.apply(Change::Pods(rule, WatchEvent::Gone(pod)));
         }
         for ((kind, ..), owner) in model.owners.0 {
-            cluster.take(Change::Owners(kind, News::Gone(owner)));
+            cluster.apply(Change::Owners(kind, WatchEvent::Gone(owner)));
         }
         for ((label, ..), linked) in model.linked.0 {
-            cluster.take(Change::Linked(LABELS[label], News::Gone(linked)));
+            cluster.apply(Change::Linked(LABELS[label], WatchEvent::Gone(linked)));
         }
         for hold in model.holds.0.into_values() {
-            cluster.take(Change::Holds(News::Gone(hold)));
+            cluster.apply(Change::Holds(WatchEvent::Gone(hold)));
         }
         for view in model.views.0.into_values() {
-            cluster.take(Change::Views(News::Gone(view)));
+            cluster.apply(Change::Views(WatchEvent::Gone(view)));
         }
         prop_assert!(cluster.index.is_empty(), "the cache still has entries for deleted objects");
     }

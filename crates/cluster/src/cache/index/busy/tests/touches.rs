@@ -22,7 +22,7 @@ fn settled() -> Cluster {
 }
 
 #[test]
-fn a_change_has_just_those_pods_looked_at_that_it_concerns() {
+fn change_enqueues_only_affected_pods() {
     type Change = fn(&Cluster);
     let table: &[(&str, Change, &[&str])] = &[
         ("a pod", |c| c.pods(RUNNER).apply(pod("own", "p-1", 0)), &["ci/own"]),
@@ -48,7 +48,7 @@ fn a_change_has_just_those_pods_looked_at_that_it_concerns() {
         ("an unchanged linked pod", |c| c.linked("job-of").apply(linked("job", "own", 10)), &[]),
         (
             "a finished linked pod",
-            |c| c.linked("job-of").apply(Linked { finished: true, ..linked("job", "own", 10) }),
+            |c| c.linked("job-of").apply(LinkedPod { finished: true, ..linked("job", "own", 10) }),
             &["ci/own"],
         ),
         ("a deleted linked pod", |c| c.linked("job-of").delete(linked("job", "own", 10)), &["ci/own"]),
@@ -65,17 +65,9 @@ fn a_change_has_just_those_pods_looked_at_that_it_concerns() {
             |c| c.views().apply(PodView { terminating: true, ..view("own", false) }),
             &["ci/own"],
         ),
-        (
-            "a recreated held pod",
-            |c| c.views().apply(PodView { uid: "p-9".into(), ..view("own", false) }),
-            &["ci/own"],
-        ),
+        ("a recreated held pod", |c| c.views().apply(PodView { uid: "p-9".into(), ..view("own", false) }), &["ci/own"]),
         ("a pod without hints", |c| c.views().apply(view("own", false)), &[]),
-        (
-            "a re-list of a rule's pods",
-            |c| c.pods(RUNNER).replace(vec![pod("new", "p-9", 0)]),
-            &["ci/new", "ci/own"],
-        ),
+        ("a re-list of a rule's pods", |c| c.pods(RUNNER).replace(vec![pod("new", "p-9", 0)]), &["ci/new", "ci/own"]),
         ("a re-list of owners", |c| c.owners(runner()).replace(Vec::new()), &["ci/own"]),
         ("a re-list of cluster-scoped owners", |c| c.owners(pool()).replace(Vec::new()), &["ci/far", "ci/wide"]),
         (
@@ -84,16 +76,8 @@ fn a_change_has_just_those_pods_looked_at_that_it_concerns() {
             &["ci/far", "ci/own"],
         ),
         ("a re-list of holds", |c| c.views().replace(Vec::<HoldView>::new()), &["ci/own"]),
-        (
-            "a re-list of pods",
-            |c| c.views().replace(vec![view("found", true)]),
-            &["ci/found", "ci/marked", "ci/own"],
-        ),
-        (
-            "a full resync",
-            |c| c.index.enqueue_busy_pods(),
-            &["ci/far", "ci/marked", "ci/own", "ci/wide"],
-        ),
+        ("a re-list of pods", |c| c.views().replace(vec![view("found", true)]), &["ci/found", "ci/marked", "ci/own"]),
+        ("a full resync", |c| c.index.enqueue_busy_pods(), &["ci/far", "ci/marked", "ci/own", "ci/wide"]),
     ];
     for (name, change, expected) in table {
         let cluster = settled();

@@ -9,7 +9,7 @@ use super::{Cluster, World, set};
 use crate::action::Action;
 use crate::answer::Answer;
 use crate::cost::COST_ANNOTATION;
-use crate::drain::{Memory, Moment};
+use crate::drain::{LocalHoldState, Moment};
 use crate::handover::plan::{HandoverRules, Input, Plan};
 use crate::handover::reconcile::reconcile;
 use crate::handover::{LivePod, Workload};
@@ -31,7 +31,7 @@ pub(super) type Lag = [u8; 3];
 /// A webhook replica, with its in-memory state and start time.
 #[derive(Debug, Default)]
 pub(super) struct Replica {
-    pub(super) memory: BTreeMap<String, Memory>,
+    pub(super) memory: BTreeMap<String, LocalHoldState>,
     pub(super) started: i64,
     pub(super) cache: Cache,
 }
@@ -47,13 +47,13 @@ pub(super) struct Leader {
 pub(super) struct Cache([usize; 3]);
 
 impl Cache {
-    fn look(&mut self, history: &[Cluster], lag: Lag) -> Seen {
+    fn advance(&mut self, history: &[Cluster], lag: Lag) -> CachedState {
         let newest = history.len() - 1;
         for (place, lag) in self.0.iter_mut().zip(lag) {
             *place = (*place).max(newest.saturating_sub(usize::from(lag)));
         }
         let [spec, pods, holds] = self.0.map(|place| &history[place]);
-        Seen {
+        CachedState {
             deployment: spec.deployment.clone(),
             autoscaler: spec.autoscaler.clone(),
             pods: pods.pods.iter().map(|pod| pod.view.clone()).collect(),
@@ -66,7 +66,7 @@ impl Cache {
 
 /// The objects in an actor's caches.
 #[derive(Clone, Debug)]
-pub(super) struct Seen {
+pub(super) struct CachedState {
     pub(super) deployment: DeploymentView,
     autoscaler: Option<AutoscalerView>,
     pods: Vec<PodView>,
@@ -75,7 +75,7 @@ pub(super) struct Seen {
     pub(super) holds: Vec<HoldView>,
 }
 
-impl Seen {
+impl CachedState {
     fn reverse(&mut self) {
         self.pods.reverse();
         self.holds.reverse();
@@ -112,7 +112,7 @@ impl World {
         let settings = Settings {
             mode: Mode::Scale,
             trigger: if self.config.starts_on_node_removal { Trigger::OnNodeRemoval } else { Trigger::OnEviction },
-            surge_replicas: self.config.most,
+            surge_replicas: self.config.max_surge,
             readiness_deadline_seconds: self.config.limit,
             ..Settings::default()
         };
@@ -120,15 +120,15 @@ impl World {
     }
 
     /// Requests a pod's eviction. With `refused_later`, a PodDisruptionBudget denies it after Belay allows it.
-    pub(super) fn ask(&mut self, replica: usize, at: usize, lag: Lag, refused_later: bool) {
+    pub(super) fn request_eviction(&mut self, replica: usize, at: usize, lag: Lag, refused_later: bool) {
         let Some(target) = self.cluster.pods.get(at).map(|pod| pod.view.clone()) else { return };
         let protection = self.protection();
         let now = self.now();
         let asked = &mut self.replicas[replica];
-        let seen = asked.cache.look(&self.history, lag);
+        let seen = asked.cache.advance(&self.history, lag);
         let uptime = Duration::from_secs(u64::try_from(self.time - asked.started).unwrap_or(0));
         let memory = asked.memory.get(&*target.uid).copied();
-        let answer = |seen: &Seen| {
+        let answer = |seen: &CachedState| {
             seen.with(|workload| {
                 let facts = Facts {
                     synced: true,
@@ -136,7 +136,7 @@ impl World {
                     workload: Some(workload),
                     protection: protection.as_ref(),
                     hold: seen.holds.iter().find(|hold| hold.spec.victim_uid == *target.uid),
-                    mistake: None,
+                    opt_in_error: None,
                     controller_is_stopped: false,
                 };
                 let (name, uid) = (&*target.name, Some(&*target.uid));
@@ -165,10 +165,10 @@ impl World {
             hold.resource_version = version;
         }
         if matches!(decision.answer, Answer::Allow(_)) && !refused_later {
-            self.watch_passing(&target.uid);
+            self.watch_allowed_eviction(&target.uid);
             self.cluster.delete(at, self.time);
         }
-        self.see();
+        self.checkpoint();
     }
 
     fn create_hold(&mut self, spec: HoldSpec) {
@@ -193,7 +193,7 @@ impl World {
         self.replicas[replica] = Replica { started: self.time, ..Replica::default() };
     }
 
-    fn plan(&self, seen: &Seen, live: Option<&[LivePod]>) -> Plan {
+    fn plan(&self, seen: &CachedState, live: Option<&[LivePod]>) -> Plan {
         let protection = self.protection();
         let rules = HandoverRules { history_ttl: HISTORY, ..HandoverRules::default() };
         let victim = |hold: &HoldView| seen.pods.iter().find(|pod| *pod.uid == *hold.spec.victim_uid);
@@ -205,8 +205,8 @@ impl World {
     }
 
     /// Runs one reconcile, with a live read if requested, and applies the plan. Returns the number of attempted writes.
-    pub(super) fn lead(&mut self, who: usize, lag: Lag, fault: Option<Fault>) -> usize {
-        let seen = self.leaders[who].cache.look(&self.history, lag);
+    pub(super) fn run_controller(&mut self, who: usize, lag: Lag, fault: Option<Fault>) -> usize {
+        let seen = self.leaders[who].cache.advance(&self.history, lag);
         let mut reversed = seen.clone();
         reversed.reverse();
         let mut plan = self.plan(&seen, None);
@@ -231,7 +231,7 @@ impl World {
                 writes += 1;
                 let fresh = lag == [0; 3];
                 let performed = struck.is_none_or(|fault| fault.performed) && self.apply(action, fresh);
-                self.see();
+                self.checkpoint();
                 if !performed || struck.is_some() {
                     break;
                 }
@@ -262,7 +262,7 @@ impl World {
             }
             Action::CreateHold { spec, .. } => self.create_hold(spec),
             Action::Surge { scaler_kind, object, number, record, .. } => {
-                if !self.governs(scaler_kind, &object) {
+                if !self.is_current_scale_target(scaler_kind, &object) {
                     return false;
                 }
                 let before = self.record().clone();
@@ -270,8 +270,8 @@ impl World {
                 self.cluster.set_number(number);
                 *self.record() = record;
             }
-            Action::NoteSurge { scaler_kind, object, record } => {
-                if !self.governs(scaler_kind, &object) {
+            Action::UpdateSurgeRecord { scaler_kind, object, record } => {
+                if !self.is_current_scale_target(scaler_kind, &object) {
                     return false;
                 }
                 let before = self.record().clone();
@@ -285,7 +285,7 @@ impl World {
             }
             Action::Scale { deployment, replicas, .. } => {
                 let target = &mut self.cluster.deployment;
-                if crate::handover::scale::object_of(target) != deployment {
+                if crate::handover::scale::workload_object_ref(target) != deployment {
                     return false;
                 }
                 assert!(replicas < target.replicas && self.cluster.autoscaler.is_some(), "only down, by an autoscaler");
@@ -294,7 +294,7 @@ impl World {
             Action::CopySurge { workload, record, .. } => {
                 let version = self.cluster.next().to_string();
                 let target = &mut self.cluster.deployment;
-                if crate::handover::scale::object_of(target) != workload {
+                if crate::handover::scale::workload_object_ref(target) != workload {
                     return false;
                 }
                 (target.autoscaler_surge, target.resource_version) = (record, version);
@@ -322,10 +322,10 @@ impl World {
     }
 
     /// Returns whether this object controls the replica count and has the current resourceVersion.
-    fn governs(&self, scaler_kind: ScalerKind, object: &crate::view::ObjectRef) -> bool {
+    fn is_current_scale_target(&self, scaler_kind: ScalerKind, object: &crate::view::ObjectRef) -> bool {
         let (kind, present) = match &self.cluster.autoscaler {
             Some(autoscaler) => (autoscaler.scaler_kind, autoscaler.object.clone()),
-            None => (ScalerKind::Deployment, crate::handover::scale::object_of(&self.cluster.deployment)),
+            None => (ScalerKind::Deployment, crate::handover::scale::workload_object_ref(&self.cluster.deployment)),
         };
         assert_eq!(kind, scaler_kind);
         present == *object

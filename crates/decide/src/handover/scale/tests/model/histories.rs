@@ -65,43 +65,43 @@ impl World {
             Step::Pause => self.advance(HandoverRules::default().abandon_after.as_secs()),
             Step::Night => self.advance(HISTORY.as_secs() + 1),
             Step::Begin(pod) => {
-                self.ask(0, pod, [0; 3], true);
-                self.lead(0, [0; 3], None);
+                self.request_eviction(0, pod, [0; 3], true);
+                self.run_controller(0, [0; 3], None);
             }
-            Step::Ask { replica, pod, lag, refused_later } => self.ask(replica, pod, lag, refused_later),
+            Step::Ask { replica, pod, lag, refused_later } => self.request_eviction(replica, pod, lag, refused_later),
             Step::Drain(node) => {
                 for at in (0..self.cluster.pods.len()).rev() {
                     if self.cluster.pods[at].view.node.as_deref() == Some(NODES[node]) {
-                        self.ask(0, at, [0; 3], false);
+                        self.request_eviction(0, at, [0; 3], false);
                     }
                 }
             }
             Step::Restart(replica) => self.restart(replica),
-            Step::Lead { who, lag, fault } => drop(self.lead(who, lag, fault)),
+            Step::Lead { who, lag, fault } => drop(self.run_controller(who, lag, fault)),
             Step::Cordon(node, true) => drop(self.cluster.cordoned.insert(NODES[node])),
             Step::Cordon(node, false) => drop(self.cluster.cordoned.remove(NODES[node])),
             Step::Scale(number) => self.person_sets(number),
-            Step::Apply => self.person_sets(self.laws.wanted.unwrap_or(REPLICAS)),
+            Step::Apply => self.person_sets(self.invariants.wanted.unwrap_or(REPLICAS)),
             Step::Load(load) => {
-                self.laws.foul = true;
+                self.invariants.disrupted = true;
                 self.cluster.load = load;
             }
             Step::Protect(on) => {
-                self.laws.foul |= !on;
+                self.invariants.disrupted |= !on;
                 self.unprotected = !on;
             }
             Step::DeletePod(at) => {
-                self.laws.foul = true;
+                self.invariants.disrupted = true;
                 if at < self.cluster.pods.len() {
                     self.cluster.delete(at, self.time);
                 }
             }
             Step::Startup(startup) => {
-                self.laws.foul |= startup.is_none();
+                self.invariants.disrupted |= startup.is_none();
                 self.startup = startup.map(i64::from);
             }
             Step::Cost(at, value) => {
-                self.laws.costs = true;
+                self.invariants.costs = true;
                 if let Some(pod) = self.cluster.pods.get_mut(at) {
                     pod.value = Some(value.to_string().into());
                     self.cluster.pod_written(at);
@@ -109,7 +109,7 @@ impl World {
             }
         }
         self.watch_time();
-        self.see();
+        self.checkpoint();
     }
 
     fn advance(&mut self, seconds: i64) {
@@ -126,27 +126,27 @@ impl World {
             soon >= hold.spec.deadline || soon >= asked + patience
         };
         let over = self.cluster.holds.iter().filter(|hold| !hold.status.phase.is_released()).any(is_over);
-        self.laws.foul |= over;
+        self.invariants.disrupted |= over;
     }
 
     fn person_sets(&mut self, number: i32) {
         // Setting the current value is not observable. Neither is changing back to the value that Belay wrote.
         if self.cluster.number() != Some(number) {
-            let ours = self.record().as_ref().filter(|record| record.number() == Some(number));
-            self.laws.wanted = ours.map_or(Some(number), |record| record.original);
-            self.laws.foul = true;
+            let ours = self.record().as_ref().filter(|record| record.field_value() == Some(number));
+            self.invariants.wanted = ours.map_or(Some(number), |record| record.original);
+            self.invariants.disrupted = true;
             self.cluster.set_number(Some(number));
         }
     }
 
     /// Requests the eviction of every pod that was ever held, once per second, and asserts that all are allowed in time.
     fn drain_to_the_end(&mut self, led: bool) {
-        self.laws.foul = true;
+        self.invariants.disrupted = true;
         let until = self.time + i64::from(self.config.limit) + 1;
         loop {
             let held = |at: &usize| {
                 let view = &self.cluster.pods[*at].view;
-                !view.terminating && self.laws.held.contains(&*view.uid)
+                !view.terminating && self.invariants.held.contains(&*view.uid)
             };
             let victims: Vec<usize> = (0..self.cluster.pods.len()).filter(held).collect();
             if victims.is_empty() {
@@ -154,10 +154,10 @@ impl World {
             }
             assert!(self.time <= until, "still held after {} s of eviction requests", self.config.limit);
             for at in victims {
-                self.ask(usize::from(self.time % 2 == 0), at, [0; 3], false);
+                self.request_eviction(usize::from(self.time % 2 == 0), at, [0; 3], false);
             }
             if led {
-                self.lead(0, [0; 3], None);
+                self.run_controller(0, [0; 3], None);
             }
             self.round();
         }
@@ -166,20 +166,20 @@ impl World {
     /// Runs until the cluster is stable, and then enables all invariants again.
     fn start_over(&mut self) {
         self.unprotected = false;
-        self.come_to_rest();
-        assert_eq!(self.lead(0, [0; 3], None), 0, "a stable cluster needs no writes");
-        self.laws.fair_again();
+        self.run_until_stable();
+        assert_eq!(self.run_controller(0, [0; 3], None), 0, "a stable cluster needs no writes");
+        self.invariants.reset();
     }
 
     /// Runs until neither Kubernetes nor Belay has anything left to do.
-    fn come_to_rest(&mut self) {
-        self.laws.foul = true;
+    fn run_until_stable(&mut self) {
+        self.invariants.disrupted = true;
         self.startup = Some(2);
         for pause in [0, 3_600, 3_600, HISTORY.as_secs(), 3_600] {
             self.time += pause;
             self.settle();
             for _ in 0..12 {
-                self.lead(0, [0; 3], None);
+                self.run_controller(0, [0; 3], None);
                 self.round();
             }
         }
@@ -190,7 +190,7 @@ fn configs() -> impl Strategy<Value = Config> {
     let limits = prop_oneof![Just(60), Just(600), Just(3600)];
     let maximum = prop_oneof![2 => Just(None), 1 => (3..7_i32).prop_map(Some)];
     (1..4_i32, prop_oneof![Just(0), Just(5)], limits, maximum).prop_map(|(most, min_ready, limit, maximum)| Config {
-        most,
+        max_surge: most,
         min_ready,
         limit,
         maximum,
@@ -214,7 +214,7 @@ fn faults() -> impl Strategy<Value = Option<Fault>> {
 }
 
 /// Generates controller steps without eviction requests.
-fn leads() -> impl Strategy<Value = Step> {
+fn controller_steps() -> impl Strategy<Value = Step> {
     prop_oneof![
         2 => Just(Step::Round),
         1 => Just(Step::RollOut),
@@ -281,17 +281,17 @@ proptest! {
         led in any::<bool>(),
     ) {
         let mut world = World::new(config, startup);
-        world.laws.foul = startup.is_none();
+        world.invariants.disrupted = startup.is_none();
         for step in history {
             world.step(step);
         }
         world.unprotected = false;
         world.drain_to_the_end(led);
-        world.come_to_rest();
+        world.run_until_stable();
         for who in 0..2 {
-            prop_assert_eq!(world.lead(who, [0; 3], None), 0, "a stable cluster needs no writes");
+            prop_assert_eq!(world.run_controller(who, [0; 3], None), 0, "a stable cluster needs no writes");
         }
-        prop_assert_eq!(world.cluster.number(), world.laws.wanted.or(Some(REPLICAS)), "the number is the user's");
+        prop_assert_eq!(world.cluster.number(), world.invariants.wanted.or(Some(REPLICAS)), "the number is the user's");
         prop_assert_eq!(&*world.record(), &None);
         prop_assert!(!world.cluster.pods.iter().any(super::Pod::is_marked), "a mark is left");
         let holds = world.cluster.holds.iter().filter(|hold| world.cluster.find(&hold.spec.victim_uid).is_none());
@@ -327,7 +327,7 @@ proptest! {
         history in vec(drains(), 10..60),
     ) {
         let mut world = World::new(config, startup);
-        world.laws.foul = true;
+        world.invariants.disrupted = true;
         // End with an eviction that is requested once and abandoned, as Cluster Autoscaler does.
         for step in before.into_iter().chain([Step::Begin(1), Step::Round, Step::Lead { who: 0, lag: [0; 3], fault: None }]) {
             world.step(step);
@@ -345,7 +345,7 @@ proptest! {
         config in long().prop_map(|config| Config { starts_on_node_removal: true, ..config }),
         startup in 0..8_i64,
         cordoned in prop::sample::subsequence(vec![0_usize, 1, 2], 1..=3),
-        history in vec(leads(), 0..60),
+        history in vec(controller_steps(), 0..60),
     ) {
         let mut world = World::new(config, Some(startup));
         for node in &cordoned {
@@ -361,13 +361,13 @@ proptest! {
         let is_left = |pod: &super::Pod| pod.view.node.as_deref().is_some_and(|node| world.cluster.cordoned.contains(node));
         prop_assert!(!world.cluster.pods.iter().any(is_left), "a pod is left on a cordoned node");
         prop_assert_eq!(world.cluster.number(), Some(REPLICAS));
-        prop_assert!(!world.laws.foul);
+        prop_assert!(!world.invariants.disrupted);
     }
 }
 
 /// Guards against invariants that pass only because no history exercises them.
 #[test]
-fn histories_get_to_every_outcome_and_every_answer() {
+fn histories_cover_every_outcome_and_response() {
     let mut runner = proptest::test_runner::TestRunner::deterministic();
     let strategy = (configs(), prop::option::weighted(0.9, 0..10_i64), vec(anything(), 60..150));
     let mut reasons = std::collections::BTreeSet::new();
@@ -375,12 +375,12 @@ fn histories_get_to_every_outcome_and_every_answer() {
     for _ in 0..400 {
         let (config, startup, history) = strategy.new_tree(&mut runner).expect("a history").current();
         let mut world = World::new(config, startup);
-        world.laws.foul = startup.is_none();
+        world.invariants.disrupted = startup.is_none();
         for step in history {
             world.step(step);
         }
-        reasons.extend(std::mem::take(&mut world.laws.reasons));
-        for (total, count) in counts.iter_mut().zip(world.laws.counts) {
+        reasons.extend(std::mem::take(&mut world.invariants.reasons));
+        for (total, count) in counts.iter_mut().zip(world.invariants.counts) {
             *total += count;
         }
     }

@@ -10,10 +10,10 @@ use crate::view::surge::SurgeRecord;
 
 /// The observations needed to check the invariants.
 #[derive(Debug, Default)]
-pub(super) struct Laws {
+pub(super) struct Invariants {
     /// Whether something removed pods or ended holds without a surge pod: a pod was deleted or never becomes ready, a
     /// deadline passed, protection was disabled, a hold was abandoned, or another client set the replica count.
-    pub(super) foul: bool,
+    pub(super) disrupted: bool,
     /// Whether users have set deletion costs.
     pub(super) costs: bool,
     /// The number of available pods that the last surge requires.
@@ -31,15 +31,15 @@ pub(super) struct Laws {
     /// When each pod's eviction was last requested.
     last_asked: BTreeMap<String, i64>,
     /// The pods that Belay's scale-down may remove, if known. Ignored once one of them is removed in another way.
-    takes: Option<BTreeSet<String>>,
+    removable_pods: Option<BTreeSet<String>>,
     /// Every reason seen in a response or a hold.
     pub(super) reasons: BTreeSet<String>,
 }
 
-impl Laws {
+impl Invariants {
     /// Enables all invariants again. The cluster must be stable, and new pods must become ready.
-    pub(super) fn fair_again(&mut self) {
-        (self.foul, self.floor, self.takes) = (false, 0, None);
+    pub(super) fn reset(&mut self) {
+        (self.disrupted, self.floor, self.removable_pods) = (false, 0, None);
     }
 }
 
@@ -64,59 +64,60 @@ impl World {
         assert_ne!(number, present, "the write does not change the replica count");
         self.watch_record(before, record);
         let surge = record.map_or(0, |record| record.surge);
-        assert!((0..=self.config.most).contains(&surge), "{surge} added");
+        assert!((0..=self.config.max_surge).contains(&surge), "{surge} added");
         if let Some(record) = record.filter(|record| record.surge > 0) {
             assert_eq!(number, Some(record.raised()), "the record matches the written value");
             let maximum = self.config.maximum.unwrap_or(i32::MAX);
             assert!(record.raised() <= maximum, "{} beyond the maximum", record.raised());
         } else {
             assert_eq!(number, before.and_then(|before| before.original), "restored to the original value");
-            assert!(self.laws.raised, "restored twice");
-            self.laws.raised = false;
-            self.laws.counts[1] += 1;
+            assert!(self.invariants.raised, "restored twice");
+            self.invariants.raised = false;
+            self.invariants.counts[1] += 1;
         }
         let begins = record.is_some_and(|record| before.is_none_or(|before| before.since != record.since));
-        if let Some(record) = record.filter(|_| begins && fresh && !self.laws.foul) {
+        if let Some(record) = record.filter(|_| begins && fresh && !self.invariants.disrupted) {
             let available = self.cluster.available(self.now());
             assert_eq!(record.floor, available.min(record.base).max(1), "the floor covers all available pods");
         }
-        if surge > 0 && !self.laws.raised {
-            self.laws.raised = true;
-            self.laws.counts[0] += 1;
+        if surge > 0 && !self.invariants.raised {
+            self.invariants.raised = true;
+            self.invariants.counts[0] += 1;
         }
         let lowered = number < present;
-        if lowered && fresh && !self.laws.costs && !self.laws.foul {
+        if lowered && fresh && !self.invariants.costs && !self.invariants.disrupted {
             let standing = |uid: &&str| self.cluster.find(uid).is_some_and(|at| self.cluster.is_active(at));
             let victims = self.cluster.holds.iter().map(|hold| hold.spec.victim_uid.as_str()).filter(standing);
             let victims: BTreeSet<String> = victims.map(str::to_owned).collect();
-            self.laws.takes = (!victims.is_empty() && self.cluster.autoscaler.is_none()).then_some(victims);
+            self.invariants.removable_pods =
+                (!victims.is_empty() && self.cluster.autoscaler.is_none()).then_some(victims);
         }
     }
 
     /// Checks a write of the surge record.
     pub(super) fn watch_record(&mut self, before: Option<&SurgeRecord>, record: Option<&SurgeRecord>) {
         if let Some(record) = record {
-            self.laws.floor = record.floor;
+            self.invariants.floor = record.floor;
         }
         if let (Some(before), Some(record)) = (before, record)
             && before.since == record.since
         {
             let renews = (before.base, before.original) != (record.base, record.original);
             assert!(!renews || (record.renewed && !before.renewed), "renewed more than once");
-            self.laws.counts[2] += u32::from(renews);
+            self.invariants.counts[2] += u32::from(renews);
         }
         let stays = record.is_some_and(|record| record.surge > 0);
-        let is_theirs = before.is_some_and(|before| self.cluster.number() != before.number());
+        let is_theirs = before.is_some_and(|before| self.cluster.number() != before.field_value());
         if !stays && is_theirs {
-            self.laws.raised = false;
+            self.invariants.raised = false;
         }
     }
 
     /// Checks the pods that the ReplicaSet is about to remove.
     pub(super) fn watch_removal(&mut self, gone: &[usize]) {
         let stands = |uid: &String| self.cluster.find(uid).is_some_and(|at| self.cluster.is_active(at));
-        let takes = self.laws.takes.take().filter(|takes| takes.iter().all(stands));
-        let takes = takes.filter(|_| !self.laws.foul && !self.laws.costs);
+        let takes = self.invariants.removable_pods.take().filter(|takes| takes.iter().all(stands));
+        let takes = takes.filter(|_| !self.invariants.disrupted && !self.invariants.costs);
         for &at in gone {
             let pod = &self.cluster.pods[at];
             let is_victim = takes.as_ref().is_none_or(|takes| takes.contains(&*pod.view.uid));
@@ -126,18 +127,18 @@ impl World {
 
     /// Checks the response to an eviction request.
     pub(super) fn watch_answer(&mut self, at: usize, answer: &Answer, lag: Lag) {
-        self.laws.reasons.insert(answer.reason().to_owned());
+        self.invariants.reasons.insert(answer.reason().to_owned());
         let victim = &self.cluster.pods[at].view;
         // A stale cache can show a pod that just became ready as not serving.
         let serves_nobody = matches!(answer, Answer::Allow(Allowed::UnknownPod | Allowed::Pending | Allowed::NotReady));
-        self.laws.foul |= serves_nobody && victim.ready_since.is_some();
-        let last = self.laws.last_asked.insert(victim.uid.to_string(), self.time);
+        self.invariants.disrupted |= serves_nobody && victim.ready_since.is_some();
+        let last = self.invariants.last_asked.insert(victim.uid.to_string(), self.time);
         if last.is_some_and(|last| self.time - last >= crate::drain::DEFAULT_ABANDON_AFTER.as_secs()) {
-            self.laws.drain_began.remove(&*victim.uid);
+            self.invariants.drain_began.remove(&*victim.uid);
         }
         let Answer::Hold(held) = answer else { return };
-        self.laws.held.insert(victim.uid.to_string());
-        let asked = *self.laws.drain_began.entry(victim.uid.to_string()).or_insert(self.time);
+        self.invariants.held.insert(victim.uid.to_string());
+        let asked = *self.invariants.drain_began.entry(victim.uid.to_string()).or_insert(self.time);
         if lag == [0; 3] {
             assert!(self.now() < self.limit(asked), "held beyond the limit");
             assert!(held.deadline <= self.limit(asked));
@@ -146,22 +147,22 @@ impl World {
 
     /// Records an allowed eviction. A release lasts for the whole drain, so a pod that was released before this surge
     /// started is evicted without a surge pod.
-    pub(super) fn watch_passing(&mut self, uid: &str) {
+    pub(super) fn watch_allowed_eviction(&mut self, uid: &str) {
         let hold = self.cluster.holds.iter().find(|hold| hold.spec.victim_uid == uid);
         let Some(released_at) = hold.and_then(|hold| hold.status.released_at) else { return };
         let is_of_surge = self.record().as_ref().is_some_and(|record| {
             released_at >= record.since || record.released.iter().any(|released| released == uid)
         });
-        self.laws.foul |= !is_of_surge;
+        self.invariants.disrupted |= !is_of_surge;
     }
 
     /// Checks availability. Called after each step.
     pub(super) fn check(&mut self) {
         let outcomes = self.cluster.holds.iter().filter_map(|hold| hold.status.outcome);
-        self.laws.reasons.extend(outcomes.map(|outcome| outcome.as_str().to_owned()));
+        self.invariants.reasons.extend(outcomes.map(|outcome| outcome.as_str().to_owned()));
         let available = self.cluster.available(self.now());
-        if !self.laws.foul && self.laws.floor > 0 {
-            assert!(available >= self.laws.floor, "{available} available of {}", self.laws.floor);
+        if !self.invariants.disrupted && self.invariants.floor > 0 {
+            assert!(available >= self.invariants.floor, "{available} available of {}", self.invariants.floor);
         }
     }
 }

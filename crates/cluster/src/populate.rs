@@ -1,0 +1,325 @@
+//! Starts the watches that populate the caches of the webhook and the controller.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use belay_decide::busy::Rule;
+use belay_decide::hold::Rules;
+use belay_decide::lifecycle;
+use belay_decide::view::hold::HoldView;
+use belay_decide::view::{GroupKind, ScalerKind, WorkloadKind};
+use k8s_openapi::api::core::v1::{Namespace, Pod};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::api::DynamicObject;
+use kube::core::{ApiResource, DeserializeGuard};
+use kube::runtime::watcher;
+use kube::{Api, ResourceExt as _};
+
+use crate::apply::scaled_object;
+use crate::cache::costs::{CostSink, DeletionCostCache, TeeSink};
+use crate::cache::index::{
+    AutoscalerSink, BusyPodSink, IGNORE_SELECTOR, IgnoredNamespace, Index, IndexSink, LinkedSink, ObservedNode,
+    OwnerSink, Policy, Target,
+};
+use crate::clock::Clock;
+use crate::project;
+use crate::project::cost::CostExclusions;
+use crate::project::intern::Interner;
+use crate::watch::discovery::{self, Resources, WatchedKind};
+use crate::watch::subset::{
+    AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, ReplicationControllerSubset,
+};
+use crate::watch::{Health, RuleHealth, Watches};
+use belay_api::config::{Config, ConsolidationMode, RuleSelector};
+use belay_api::{EvictionHold, HandoverPolicy, HandoverPolicySpec, TargetKind};
+
+/// The enabled capabilities, which determine the kinds that a server watches.
+pub struct WatchNeeds {
+    /// Whether evictions are held for handovers.
+    pub handovers: bool,
+    /// Whether evictions are held, for handovers or for busy pods.
+    pub holds: bool,
+    /// The deletion cost cache, if nodes are ranked.
+    pub costs: Option<DeletionCostCache>,
+    /// Pods that get no deletion cost from ranking.
+    pub exclusions: CostExclusions,
+}
+
+impl WatchNeeds {
+    /// Determines from the configuration what needs to be watched.
+    pub fn from_config(config: &Config, costs: Option<DeletionCostCache>, left_out: CostExclusions) -> Self {
+        let busy = config.busy_hints.enabled;
+        let plans = config.consolidation.mode != ConsolidationMode::Off;
+        // With every capability disabled, the webhook must still respond and become ready.
+        let handovers = config.eviction_hold.enabled || !busy && costs.is_none() && !plans;
+        Self { handovers, holds: handovers || busy, costs, exclusions: left_out }
+    }
+}
+
+/// The health of the shared watches, grouped by the capability that needs them.
+#[derive(Default)]
+pub struct WatchHealth {
+    /// The watches that eviction decisions need. No decision is made until they have synced.
+    pub holds: Vec<Health>,
+    /// The watches that deletion costs need. Other capabilities work without them.
+    pub costs: Vec<Health>,
+}
+
+impl WatchHealth {
+    fn add(&mut self, health: Health, holds: bool, costs: bool) {
+        self.costs.extend(costs.then(|| health.clone()));
+        self.holds.extend(holds.then_some(health));
+    }
+}
+
+/// Starts the watches for eviction decisions (for handovers, or only for busy pods), and the pod, node and ReplicaSet
+/// watches for deletion costs. Each kind is watched once, even if several capabilities read it.
+pub fn start_watches(watches: &Watches, index: &Index, resources: &Resources, purpose: &WatchNeeds) -> WatchHealth {
+    let client = || watches.client.clone();
+    let autoscalers = |scaler_kind| AutoscalerSink { index: index.clone(), scaler_kind };
+    let index = || IndexSink(index.clone());
+    let both = || TeeSink(index(), CostSink(purpose.costs.clone()));
+    let config = watcher::Config::default;
+    let (handovers, holds, costs) = (purpose.handovers, purpose.holds, purpose.costs.is_some());
+    let mut reading = WatchHealth::default();
+    let interner = Arc::<Interner>::default();
+    if holds || costs {
+        let (left_out, interner) = (purpose.exclusions.clone(), Arc::clone(&interner));
+        let project = move |pod: &PodSubset| {
+            let mut view = holds.then(|| project::pod(pod, costs));
+            let mut known = costs.then(|| project::cost::pod(pod, &left_out, Clock::wall()));
+            interner.pod(view.as_mut(), known.as_mut());
+            Some((view, known))
+        };
+        reading.add(watches.start("pods", Api::all(client()), config(), project, both()), holds, costs);
+    }
+    // Busy rules detect drains from nodes. Without this watch, they assume that every pod's node is being drained.
+    if holds || costs {
+        let of_nodes = Arc::clone(&interner);
+        let project = move |node: &NodeSubset| {
+            let mut cost = costs.then(|| project::cost::node(node, Clock::wall()));
+            let mut seen = holds.then(|| ObservedNode { view: project::node(node), at: Clock::wall() });
+            if let Some(seen) = &mut seen {
+                of_nodes.node(&mut seen.view);
+            }
+            if let Some(facts) = &mut cost {
+                of_nodes.node_facts(facts);
+            }
+            Some((seen, cost))
+        };
+        reading.add(watches.start("nodes", Api::all(client()), config(), project, both()), handovers, costs);
+    }
+    if handovers || costs {
+        let project = move |set: &ReplicaSetSubset| {
+            let mut cost = costs.then(|| project::cost::set(set));
+            let mut view = handovers.then(|| project::replica_set(set));
+            if let Some(view) = &mut view {
+                interner.replica_set(view);
+            }
+            if let Some(known) = &mut cost {
+                interner.replica_set_uid(&mut known.set.uid);
+            }
+            Some((view, cost))
+        };
+        reading.add(watches.start("ReplicaSets", Api::all(client()), config(), project, both()), handovers, costs);
+        // Deletion costs do not wait for Deployments or ReplicationControllers, which custom RBAC may not grant. A
+        // ReplicaSet repeats its Deployment's annotations, and pods with an unknown owner keep their current cost.
+        let project = move |one: &DeploymentSubset| {
+            Some((handovers.then(|| project::deployment(one)), costs.then(|| project::cost::deployment(one))))
+        };
+        reading.add(watches.start("Deployments", Api::all(client()), config(), project, both()), handovers, false);
+    }
+    if costs {
+        let project = |set: &ReplicationControllerSubset| Some(project::cost::replication_controller(set));
+        watches.start("ReplicationControllers", Api::all(client()), config(), project, CostSink(purpose.costs.clone()));
+    }
+    if holds {
+        reading.holds.push(watches.start("EvictionHolds", Api::all(client()), config(), hold, index()));
+        // Optional, because custom RBAC may not grant access to namespaces.
+        let (api, ignored) = (Api::all(client()), |one: &Namespace| Some(IgnoredNamespace(one.name_any().into())));
+        reading
+            .holds
+            .push(watches.start("namespaces", api, config().labels(IGNORE_SELECTOR), ignored, index()).optional());
+    }
+    if handovers {
+        reading.holds.extend([
+            watches.start("HandoverPolicies", Api::all(client()), config(), |object| Some(policy(object)), index()),
+            watches.start(
+                "HorizontalPodAutoscalers",
+                Api::all(client()),
+                config(),
+                |autoscaler: &AutoscalerSubset| Some(project::autoscaler::horizontal(autoscaler)),
+                autoscalers(ScalerKind::HorizontalPodAutoscaler),
+            ),
+            discovery::follow(
+                watches,
+                resources.clone(),
+                scaled_object(),
+                project::autoscaler::scaled_object,
+                autoscalers(ScalerKind::ScaledObject),
+            ),
+        ]);
+        // Optional, because custom RBAC may not grant these kinds, and Deployment handovers work without them.
+        let optional = [
+            discovery::follow(watches, resources.clone(), project::rollout::kind(), project::rollout::rollout, index()),
+            watches.start(
+                "PersistentVolumeClaims",
+                Api::all(client()),
+                config(),
+                |claim| Some(project::claim(claim)),
+                index(),
+            ),
+            watches.start(
+                "StatefulSets",
+                Api::all(client()),
+                config(),
+                |set| Some(project::stateful_set(set)),
+                index(),
+            ),
+        ];
+        reading.holds.extend(optional.map(Health::optional));
+    }
+    reading
+}
+
+/// Returns the Eviction kind, pinned to the API version that Belay supports.
+fn evictions() -> WatchedKind {
+    WatchedKind::only_in(lifecycle::eviction(), lifecycle::VERSION)
+}
+
+/// Watches the Evictions created for EvictionRequests, if the API server serves them.
+pub fn watch_evictions(watches: &Watches, index: &Index, resources: &Resources) -> Health {
+    discovery::follow(watches, resources.clone(), evictions(), project::lifecycle::eviction, IndexSink(index.clone()))
+}
+
+/// Tracks whether the API server serves EvictionRequests, which the admission of new pods depends on.
+pub fn detect_eviction_requests(watches: &Watches, resources: &Resources) -> Health {
+    discovery::track_served(watches, resources.clone(), evictions())
+}
+
+/// Watches the additional inputs of deletion costs: PodDisruptionBudgets, and Karpenter's resources if installed.
+pub fn watch_cost_inputs(watches: &Watches, resources: &Resources, costs: &DeletionCostCache) -> Vec<Health> {
+    let sink = || CostSink(Some(costs.clone()));
+    let budget = |budget: &PodDisruptionBudget| Some(project::cost::budget(budget, Clock::wall()));
+    let budgets: Api<PodDisruptionBudget> = Api::all(watches.client.clone());
+    let kind = |kind: &str| GroupKind::new("karpenter.sh", kind);
+    vec![
+        watches.start("PodDisruptionBudgets", budgets, watcher::Config::default(), budget, sink()),
+        discovery::follow(watches, resources.clone(), kind("NodeClaim"), project::cost::claim, sink()),
+        discovery::follow(watches, resources.clone(), kind("NodePool"), project::cost::pool, sink()),
+    ]
+}
+
+/// Watches the ConsolidationPlan that deletion costs follow. Every process does, so that all compute the same ranks.
+pub fn watch_consolidation_plan(watches: &Watches, resources: &Resources, costs: &DeletionCostCache) -> Health {
+    let kind = GroupKind::new("belay.dev", "ConsolidationPlan");
+    discovery::follow(watches, resources.clone(), kind, project::cost::plan, CostSink(Some(costs.clone())))
+}
+
+/// Watches the inputs of busy rules: the full pods that each rule selects, their owners, and linked pods.
+pub fn watch_busy_inputs(
+    watches: &Watches,
+    index: &Index,
+    resources: &Resources,
+    selects: &Arc<Vec<RuleSelector>>,
+    rules: &Rules,
+) -> RuleHealth {
+    let pods: Api<DynamicObject> = Api::all_with(watches.client.clone(), &ApiResource::erase::<Pod>(&()));
+    let kinds: BTreeSet<_> = index.rules().iter().flat_map(Rule::owner_kinds).cloned().collect();
+    let owners: BTreeMap<_, _> = kinds
+        .into_iter()
+        .map(|kind| {
+            let sink = OwnerSink { index: index.clone(), kind: kind.clone() };
+            let fields = sink.fields();
+            let project = move |owner: &DynamicObject| project::busy::owner(owner, &fields);
+            (kind.clone(), discovery::follow(watches, resources.clone(), kind, project, sink))
+        })
+        .collect();
+    let labels: BTreeSet<_> = index.rules().iter().filter_map(|rule| rule.spec.linked_label.clone()).collect();
+    let linked: BTreeMap<_, _> =
+        labels.into_iter().map(|label| (label.clone(), watch_linked(watches, index, &pods, &label))).collect();
+    let mut health = RuleHealth::default();
+    for (number, (rule, select)) in index.rules().iter().zip(selects.iter()).enumerate() {
+        health.pods.push(watch_rule(watches, index, &pods, number, &rule.spec.name, select, rules));
+        let of_rule = rule.owner_kinds().filter_map(|kind| owners.get(kind));
+        let of_rule = of_rule.chain(rule.spec.linked_label.as_ref().and_then(|label| linked.get(label)));
+        health.inputs.push(of_rule.cloned().collect());
+    }
+    health
+}
+
+/// Watches the pods that a rule selects.
+fn watch_rule(
+    watches: &Watches,
+    index: &Index,
+    pods: &Api<DynamicObject>,
+    number: usize,
+    name: &str,
+    select: &RuleSelector,
+    excluding: &Rules,
+) -> Health {
+    let (rules, select_pod, excluding) = (Arc::clone(index.rules()), select.clone(), excluding.clone());
+    let project = move |pod: &DynamicObject| {
+        let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+        if !select_pod.covers(namespace) || excluding.excludes(namespace) {
+            return None;
+        }
+        Some(project::busy::pod(pod, rules.get(number)?, Clock::wall()))
+    };
+    let config = watcher::Config::default().labels_from(&select.selector);
+    let sink = BusyPodSink { index: index.clone(), rule: number };
+    watches.start_named("busy pods", format!("pods of rule {name}").into(), pods.clone(), config, project, sink)
+}
+
+/// Watches the pods that are linked to others by a label.
+fn watch_linked(watches: &Watches, index: &Index, pods: &Api<DynamicObject>, label: &str) -> Health {
+    let sink = LinkedSink { index: index.clone(), label: label.into() };
+    let (fields, key) = (sink.fields(), label.to_owned());
+    let project = move |pod: &DynamicObject| project::busy::linked(pod, &key, &fields);
+    let config = watcher::Config::default().labels(label);
+    let what = format!("pods linked by {label}").into();
+    watches.start_named("linked pods", what, pods.clone(), config, project, sink)
+}
+
+/// Converts a HandoverPolicy for the cache. A policy written for a newer version of Belay can contain unknown values.
+/// Such a policy selects nothing and reports why, and does not affect other policies.
+pub fn policy(policy: &DeserializeGuard<HandoverPolicy>) -> Policy {
+    let (readable, problem) = match &policy.0 {
+        Ok(policy) => (policy.clone(), None),
+        Err(invalid) => {
+            let mut blank = HandoverPolicy::new("", HandoverPolicySpec::default());
+            blank.metadata = invalid.metadata.clone();
+            (blank, Some(format!("this version of Belay cannot read the policy: {}", invalid.error)))
+        }
+    };
+    let spec = &readable.spec;
+    let name = spec.target_ref.as_ref().map(|target| match target.kind {
+        TargetKind::Deployment => WorkloadKind::Deployment.qualified(&target.name),
+        TargetKind::Rollout => WorkloadKind::Rollout.qualified(&target.name),
+    });
+    let target = Target::parse(name.as_deref(), spec.selector.as_ref());
+    Policy {
+        view: project::policy(&readable),
+        target: problem.map_or(target, Target::Invalid),
+        generation: readable.metadata.generation.unwrap_or_default(),
+        resource_version: readable.metadata.resource_version.clone().unwrap_or_default(),
+        uid: readable.metadata.uid.clone().unwrap_or_default(),
+        status: readable.status.clone(),
+    }
+}
+
+/// Converts an EvictionHold for the cache. Skips a hold that cannot be parsed, such as one from a newer version.
+pub fn hold(hold: &DeserializeGuard<EvictionHold>) -> Option<HoldView> {
+    match &hold.0 {
+        Ok(hold) => Some(project::hold(hold)),
+        Err(invalid) => {
+            let name = invalid.metadata.name.as_deref().unwrap_or_default();
+            let namespace = invalid.metadata.namespace.as_deref().unwrap_or_default();
+            tracing::warn!(%namespace, hold = %name, error = %invalid.error, "ignoring an unparsable EvictionHold");
+            None
+        }
+    }
+}

@@ -1,0 +1,293 @@
+//! Proactive handovers, which start when a pod's node is being removed and before any eviction is requested.
+//!
+//! They require `trigger: OnDoom`. Some node removal signals flap, so a signal must first be stable for a while. The
+//! pod then gets a hold, which is handled like the hold of a requested eviction. If the signal disappears before the
+//! handover has started, the hold is deleted.
+//!
+//! # Events
+//!
+//! - `NodeAboutToGo` (Normal, Hold, workload): A pod's node is being removed, so Belay starts a handover before any
+//!   eviction (`trigger: OnDoom`). The message includes the node and the signal. No action is needed.
+//! - `NodeStays` (Normal, Withdraw, workload): The node removal signal disappeared before the handover changed
+//!   anything, so Belay deleted the hold. The pod remains protected. No action is needed.
+//! - `HandoverPutOff` (Normal, Withdraw, workload): No surge pod was available by the deadline, and no client has
+//!   requested the eviction. The pod remains protected, and Belay retries while the node is being removed. Check why
+//!   the surge pod does not start.
+
+use std::borrow::Cow;
+use std::ops::ControlFlow;
+
+use super::plan::{Input, Plan};
+use super::{Situation, Workload, situation};
+use crate::action::{Action, Event, Reference};
+use crate::answer::format_time;
+use crate::drain::is_unrequested;
+use crate::node_removal::NodeRemoval;
+use crate::policy::{self, Mode, Protection, Trigger};
+use crate::view::hold::deadline;
+use crate::view::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, Phase, WorkloadRef};
+use crate::view::{PodView, Strategy};
+
+/// Returns the holds with each deadline capped at the termination time of the pod's node.
+///
+/// A later deadline would protect nothing, because the pod terminates with its node.
+pub(super) fn with_node_deadlines<'a>(input: &Input<'a>) -> Vec<(Cow<'a, HoldView>, Option<&'a PodView>)> {
+    let until = |hold: &HoldView| input.workload?.node_removals.get(hold.spec.victim_node.as_str())?.until();
+    let shortened = |hold: &'a HoldView| match until(hold) {
+        Some(until) if until < hold.spec.deadline => {
+            let mut hold = hold.clone();
+            hold.spec.deadline = until;
+            hold.status.deadline = Some(until);
+            Cow::Owned(hold)
+        }
+        _ => Cow::Borrowed(hold),
+    };
+    input.holds.iter().map(|(hold, victim)| (shortened(hold), *victim)).collect()
+}
+
+/// Persists newly shortened deadlines for holds that the plan does not otherwise write. Every other status update
+/// already includes the deadline.
+pub(super) fn persist_deadlines(input: &Input<'_>, before: &Input<'_>, plan: &mut Plan) {
+    let is_news = |hold: &HoldView| {
+        let known = before.holds.iter().find(|(one, _)| one.uid == hold.uid);
+        !hold.status.phase.is_released() && known.is_some_and(|(one, _)| one.status.deadline != hold.status.deadline)
+    };
+    let written = |plan: &Plan, hold: &HoldView| {
+        plan.sequences.iter().flatten().any(|action| match action {
+            Action::UpdateHold { hold: one, .. } | Action::DeleteHold { hold: one } => one.uid == hold.uid,
+            _ => false,
+        })
+    };
+    for (hold, _) in input.holds.iter().filter(|(hold, _)| is_news(hold)) {
+        if !written(plan, hold) {
+            plan.add(vec![Action::UpdateHold { hold: hold.object(), status: hold.status.clone() }]);
+        }
+    }
+}
+
+/// Plans proactive handovers and the next reconcile. Returns `Break` if holds must be deleted first, in which case the
+/// rest of the workload is reconciled after the deletion.
+pub(super) fn start_proactive_handovers(input: &Input<'_>, plan: &mut Plan) -> ControlFlow<()> {
+    let Some(workload) = input.workload else { return ControlFlow::Continue(()) };
+    let withdrawn = input.holds.iter().filter(|(hold, victim)| should_withdraw(input, workload, hold, *victim));
+    let sequences = withdrawn.filter_map(|(hold, _)| Some(withdraw(input, workload, input.protection?, hold)));
+    plan.sequences.extend(sequences);
+    if !plan.sequences.is_empty() {
+        return ControlFlow::Break(());
+    }
+    if let Some(protection) = proactive_protection(input, workload) {
+        begin(input, workload, protection, plan);
+    }
+    ControlFlow::Continue(())
+}
+
+/// Returns the protection if it enables proactive handovers and the workload supports a handover.
+fn proactive_protection<'a>(input: &Input<'a>, workload: &Workload<'_>) -> Option<&'a Protection> {
+    let protection = input.protection.filter(|protection| protection.settings.trigger == Trigger::OnNodeRemoval)?;
+    policy::supported(workload.deployment, &protection.settings, workload.autoscaler).ok()?;
+    Some(protection)
+}
+
+/// Returns the node's removal signals if they can trigger a handover.
+///
+/// A restart cannot be undone, so a soft signal never triggers one. A cordon alone is ignored with strategy `Recreate`,
+/// which stops the only pod, because users also cordon nodes that they do not intend to drain.
+fn effective_removal<'a>(
+    input: &Input<'_>,
+    workload: &Workload<'a>,
+    mode: Mode,
+    node: &str,
+) -> Option<&'a NodeRemoval> {
+    let leaving = workload.node_removals.get(node)?;
+    if leaving.only_cordoned && workload.deployment.strategy == Strategy::Recreate {
+        return None;
+    }
+    (!leaving.soft || mode == Mode::Scale && input.rules.soft_signals).then_some(leaving)
+}
+
+/// Returns whether this node's removal signals trigger a proactive handover of the workload.
+pub(super) fn is_triggered_by_node(input: &Input<'_>, node: &str) -> bool {
+    input.workload.zip(input.protection).is_some_and(|(workload, Protection { settings, .. })| {
+        settings.trigger == Trigger::OnNodeRemoval && effective_removal(input, workload, settings.mode, node).is_some()
+    })
+}
+
+fn begin(input: &Input<'_>, workload: &Workload<'_>, protection: &Protection, plan: &mut Plan) {
+    if input.holds.iter().any(|(hold, victim)| failed(hold) && !outlived_drain(hold, *victim)) {
+        return;
+    }
+    let mode = protection.settings.mode;
+    let mut pods: Vec<_> = workload.pods.iter().filter(|pod| needs_handover(input, workload, pod, mode)).collect();
+    pods.sort_by_key(|pod| &pod.name);
+    for pod in pods {
+        let Some(node) = pod.node.as_deref() else { continue };
+        let Some(leaving) = effective_removal(input, workload, mode, node) else { continue };
+        let is_of_node = |hold: &HoldView| hold.spec.victim_node == node && hold.spec.victim_uid != *pod.uid;
+        if input.holds.iter().any(|(hold, _)| is_of_node(hold) && landed_on_victim_node(input, hold)) {
+            continue;
+        }
+        // With a notice period, there is no time to wait for the signal to stabilize.
+        let wait = if leaving.notice.is_some() { None } else { Some(input.rules.signal_stability) };
+        let at = wait.map_or(Ok(leaving.since), |wait| leaving.since.saturating_add(wait)).unwrap_or(leaving.since);
+        if input.now < at {
+            plan.wake(at);
+            continue;
+        }
+        let deadline = deadline(input.now, protection.settings.readiness_deadline_seconds);
+        let deadline = leaving.until().map_or(deadline, |until| until.min(deadline));
+        if input.now < deadline {
+            let earlier = input.holds.iter().filter(|(hold, _)| hold.spec.victim_uid == *pod.uid);
+            let earlier = earlier.map(|(hold, _)| Action::DeleteHold { hold: hold.object() });
+            plan.add(earlier.chain(create_proactive_hold(input, workload, pod, node, leaving, deadline)).collect());
+        }
+    }
+}
+
+/// Returns whether this hold is a proactive handover that failed or was abandoned.
+///
+/// Another attempt would probably fail too (no node fits the replacement, or only one that is also being removed), and
+/// each attempt would be another restart. No proactive handover starts while such a hold exists. Evictions are still
+/// held.
+fn failed(hold: &HoldView) -> bool {
+    let outcome = hold.status.outcome;
+    hold.spec.trigger == HoldTrigger::NodeRemoval
+        && outcome.is_some_and(|outcome| outcome.is_failure() || outcome == Outcome::Abandoned)
+}
+
+/// Returns whether the pod outlived its drain and the node's removal was canceled. See
+/// [`super::hold_status::complete_if_not_evicted`].
+fn outlived_drain(hold: &HoldView, victim: Option<&PodView>) -> bool {
+    hold.status.phase == Phase::Completed && victim.is_some()
+}
+
+/// Returns whether the replacement pod is on the held pod's node, and that node's removal has not been canceled since.
+///
+/// No other node fits the pod, so every proactive restart would end up there again. The hold is the only record of
+/// this, so it is not deleted in the meantime.
+pub(super) fn landed_on_victim_node(input: &Input<'_>, hold: &HoldView) -> bool {
+    let is_back =
+        |pod: &PodView| pod.node.as_deref() == Some(&hold.spec.victim_node) && *pod.uid != hold.spec.victim_uid;
+    hold.status.outcome == Some(Outcome::HandedOver)
+        && hold.status.node_removal_canceled_at.is_none()
+        && input
+            .protection
+            .is_some_and(|one| (one.settings.mode, one.settings.trigger) == (Mode::Restart, Trigger::OnNodeRemoval))
+        && input.workload.is_some_and(|workload| workload.active_pods().any(is_back))
+}
+
+/// Returns whether the pod is serving and has neither a handover nor a replacement yet.
+fn needs_handover(input: &Input<'_>, workload: &Workload<'_>, pod: &PodView, mode: Mode) -> bool {
+    // A busy pod is evicted when its busy rule allows it.
+    let serves = pod.ready_since.is_some() && !pod.terminating && !pod.is_finished() && !pod.has_busy_hints;
+    let is_known =
+        input.holds.iter().any(|(hold, victim)| hold.spec.victim_uid == *pod.uid && !outlived_drain(hold, *victim));
+    serves
+        && !is_known
+        && !(mode == Mode::Restart && matches!(situation(workload, pod, input.now), Situation::Served { .. }))
+}
+
+fn create_proactive_hold(
+    input: &Input<'_>,
+    workload: &Workload<'_>,
+    pod: &PodView,
+    node: &str,
+    leaving: &NodeRemoval,
+    deadline: jiff::Timestamp,
+) -> Vec<Action> {
+    let deployment = workload.deployment;
+    let spec = HoldSpec {
+        victim_name: pod.name.to_string(),
+        victim_uid: pod.uid.to_string(),
+        victim_node: node.to_owned(),
+        victim_hash: pod.template_hash.as_deref().unwrap_or_default().to_owned(),
+        reason: HoldReason::Handover,
+        workload: WorkloadRef::from_view(deployment),
+        evictor: String::new(),
+        trigger: HoldTrigger::NodeRemoval,
+        requested_at: input.now,
+        deadline,
+    };
+    let words = format!(
+        "Node {node} is being removed ({}): starting the handover of pod {} before it is evicted; the hold ends by {} \
+         at the latest",
+        leaving.by,
+        pod.name,
+        format_time(deadline, input.now)
+    );
+    let told = event(workload, &spec, "NodeAboutToGo", "Hold", words);
+    vec![Action::CreateHold { namespace: deployment.namespace.clone(), spec }, told]
+}
+
+/// Returns whether a proactive hold should be deleted. This requires that no eviction was requested, and that either
+/// the signal disappeared before the handover started or a Scale handover timed out.
+fn should_withdraw(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView, victim: Option<&PodView>) -> bool {
+    let spec = &hold.spec;
+    let is_ours = spec.workload.uid == workload.deployment.uid;
+    // If the protection was removed, the hold is released instead.
+    let stays = !is_triggered_by_node(input, &spec.victim_node);
+    let serves = victim.is_some_and(|victim| !victim.terminating);
+    let is_idle = |protection: &Protection| {
+        is_scale_hold_expired(input, protection, hold) || !has_begun(hold, Some(workload)) && stays
+    };
+    is_ours
+        && serves
+        && is_unrequested(hold)
+        && !hold.status.phase.is_released()
+        && input.protection.is_some_and(is_idle)
+}
+
+/// Returns whether a proactive Scale hold has reached its deadline.
+///
+/// No client is waiting for its release, so the hold is recreated and the surge continues while the node is being
+/// removed. Restart handovers are not retried, because another restart would disrupt the workload too much.
+fn is_scale_hold_expired(input: &Input<'_>, protection: &Protection, hold: &HoldView) -> bool {
+    protection.settings.mode == Mode::Scale && input.now >= hold.spec.deadline
+}
+
+/// Returns whether the handover has made changes that deleting the hold would not undo.
+pub fn has_begun(hold: &HoldView, workload: Option<&Workload<'_>>) -> bool {
+    let uid = &hold.spec.victim_uid;
+    let of_hold = hold.status.from_revision.is_some() || hold.status.restarted_at.is_some();
+    let of_workload = workload.is_some_and(|workload| {
+        let surges = [workload.deployment.surge.as_ref(), workload.autoscaler.and_then(|scaler| scaler.surge.as_ref())];
+        let mut victims = surges.iter().flatten().flat_map(|surge| surge.awaited.iter().chain(&surge.released));
+        workload.deployment.record_for(hold).is_some() || victims.any(|victim| victim == uid)
+    });
+    of_hold || of_workload
+}
+
+fn withdraw(input: &Input<'_>, workload: &Workload<'_>, protection: &Protection, hold: &HoldView) -> Vec<Action> {
+    if !is_scale_hold_expired(input, protection, hold) {
+        return cancel_handover(workload, hold);
+    }
+    let note = format!(
+        "No surge pod for pod {} was available by {}; the pod remains protected, and Belay retries the handover while \
+         its node is being removed",
+        hold.spec.victim_name,
+        format_time(hold.spec.deadline, input.now)
+    );
+    let told = event(workload, &hold.spec, "HandoverPutOff", "Withdraw", note);
+    vec![Action::DeleteHold { hold: hold.object() }, told]
+}
+
+/// Deletes the hold of a pod whose node is no longer being removed.
+pub(super) fn cancel_handover(workload: &Workload<'_>, hold: &HoldView) -> Vec<Action> {
+    let note = format!(
+        "Node {} is no longer being removed: canceled the handover of pod {}",
+        hold.spec.victim_node, hold.spec.victim_name
+    );
+    let told = event(workload, &hold.spec, "NodeStays", "Withdraw", note);
+    vec![Action::DeleteHold { hold: hold.object() }, told]
+}
+
+fn event(workload: &Workload<'_>, spec: &HoldSpec, reason: &'static str, action: &'static str, note: String) -> Action {
+    Action::Event(Event {
+        namespace: workload.deployment.namespace.clone(),
+        regarding: Reference::workload(workload.deployment),
+        related: Some(Reference::pod(&spec.victim_name, &spec.victim_uid)),
+        warning: false,
+        reason,
+        action,
+        note,
+    })
+}

@@ -1,0 +1,152 @@
+//! Keeps a replacement pod off the held pod's node.
+//!
+//! Some eviction clients, such as the descheduler or a manual eviction, do not cordon the node, so the scheduler could
+//! place the replacement there. During a handover, the workload's new pods therefore get a *preferred* node affinity
+//! against that node.
+//!
+//! A pod keeps its affinity for its lifetime, so a required rule is not an option. A pod anti-affinity against the old
+//! revision would keep a rollback to that revision off the replacement's node. Karpenter also does not provision nodes
+//! for a pod whose required node affinity uses `matchFields` or `kubernetes.io/hostname`
+//! (`provisioning/provisioner.go`, `validateNodeSelectorTerm`; `apis/v1/labels.go`, `RestrictedLabels`).
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use crate::view::hold::{HoldView, Phase};
+
+/// Label that a Deployment's ReplicaSets put on their pods.
+pub const TEMPLATE_HASH_LABEL: &str = "pod-template-hash";
+
+/// The equivalent label for a Rollout (argoproj/argo-rollouts `pkg/apis/rollouts/v1alpha1/types.go`,
+/// `DefaultRolloutUniqueLabelKey`).
+pub const ROLLOUT_HASH_LABEL: &str = "rollouts-pod-template-hash";
+
+/// Maximum number of nodes that a new pod avoids. Cordoned and tainted nodes accept few new pods anyway, and during an
+/// upgrade of a large cluster the full list would be most of the pod's size.
+const MAX_NODES: usize = 50;
+
+/// The longest label value. A node's name can be longer, and then its hostname label is not its name. The API server
+/// accepts a longer value in a preferred term, but kube-scheduler's NodeAffinity plugin then fails to schedule the pod.
+const LONGEST_LABEL_VALUE: usize = 63;
+
+const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
+
+/// An insertion point for the term: the patch path, and the JSON prefix and suffix that create missing parent fields.
+type InsertionPoint = [&'static str; 3];
+
+const AFFINITY: InsertionPoint =
+    ["/spec/affinity", r#"{"nodeAffinity":{"preferredDuringSchedulingIgnoredDuringExecution":["#, "]}}"];
+const NODE_AFFINITY: InsertionPoint =
+    ["/spec/affinity/nodeAffinity", r#"{"preferredDuringSchedulingIgnoredDuringExecution":["#, "]}"];
+const TERMS: InsertionPoint = ["/spec/affinity/nodeAffinity/preferredDuringSchedulingIgnoredDuringExecution", "[", "]"];
+const NEXT_TERM: InsertionPoint =
+    ["/spec/affinity/nodeAffinity/preferredDuringSchedulingIgnoredDuringExecution/-", "", ""];
+
+/// The term's JSON before and after the node list. Writing it as text is five times faster than serializing it.
+const TERM: [&str; 2] = [
+    r#"{"weight":100,"preference":{"matchExpressions":[{"key":"kubernetes.io/hostname","operator":"NotIn","values":"#,
+    "}]}}",
+];
+
+/// The maximum weight that the API allows for one term.
+const WEIGHT: u64 = 100;
+
+/// Maximum number of copies of the term. Each copy repeats the node list.
+const MAX_TERMS: usize = 5;
+
+/// The handover state of a new pod's workload.
+#[derive(Clone, Copy, Debug)]
+pub struct HandoverState<'a> {
+    /// The workload's handover holds.
+    pub holds: &'a [&'a HoldView],
+    /// Names of all nodes that are about to be removed.
+    pub leaving_nodes: &'a BTreeSet<&'a str>,
+}
+
+/// Returns the sorted nodes that a new pod should avoid: the nodes of held pods and, up to the limit, other nodes that
+/// are being removed.
+pub fn nodes_to_avoid(workload: &HandoverState<'_>) -> Vec<String> {
+    let running = workload.holds.iter().filter(|hold| hold.status.phase != Phase::Completed);
+    let victims = running.map(|hold| &*hold.spec.victim_node).filter(|node| !node.is_empty());
+    let mut nodes: Vec<String> = victims.map(str::to_owned).collect();
+    nodes.sort_unstable();
+    nodes.dedup();
+    for node in workload.leaving_nodes {
+        if nodes.is_empty() || nodes.len() >= MAX_NODES {
+            break;
+        }
+        if let Err(at) = nodes.binary_search_by_key(node, String::as_str) {
+            nodes.insert(at, (*node).to_owned());
+        }
+    }
+    nodes.retain(|node| node.len() <= LONGEST_LABEL_VALUE);
+    nodes
+}
+
+/// A JSON Patch that makes a pod avoid nodes: one `add` operation, repeated `times` times.
+#[derive(Clone, Copy, Debug)]
+pub struct AffinityPatch<'a> {
+    site: InsertionPoint,
+    nodes: &'a [String],
+    times: usize,
+}
+
+impl AffinityPatch<'_> {
+    /// Writes the operations as JSON array elements, without the brackets.
+    pub fn write(&self, json: &mut Vec<u8>) {
+        let [path, before, behind] = self.site;
+        for time in 0..self.times {
+            extend(json, [if time == 0 { "" } else { "," }, r#"{"op":"add","path":""#, path, r#"","value":"#, before]);
+            write_term(json, self.nodes);
+            extend(json, [behind, "}"]);
+        }
+    }
+}
+
+fn write_term(json: &mut Vec<u8>, nodes: &[String]) {
+    extend(json, [TERM[0]]);
+    // Serializing strings cannot fail.
+    let _ = serde_json::to_writer(&mut *json, nodes);
+    extend(json, [TERM[1]]);
+}
+
+fn extend<const N: usize>(json: &mut Vec<u8>, texts: [&str; N]) {
+    for text in texts {
+        json.extend_from_slice(text.as_bytes());
+    }
+}
+
+/// Returns the patch that makes a pod avoid `nodes`, given the `spec.affinity` in the admission request.
+///
+/// The patch only adds missing fields or appends to an existing list, so it always applies. This matters because a
+/// failed patch blocks pod creation even with `failurePolicy: Ignore`. Returns `None` if the affinity is malformed,
+/// because the API server rejects such a pod anyway.
+pub fn patch<'a>(nodes: &'a [String], affinity: Option<&Value>) -> Option<AffinityPatch<'a>> {
+    if nodes.is_empty() {
+        return None;
+    }
+    let affinity = affinity.unwrap_or(&Value::Null);
+    let wishes = &affinity["nodeAffinity"][PREFERRED];
+    let site = match (affinity, &affinity["nodeAffinity"], wishes) {
+        (Value::Null, ..) => AFFINITY,
+        (Value::Object(_), Value::Null, _) => NODE_AFFINITY,
+        (_, Value::Object(_), Value::Null) => TERMS,
+        // The API server reinvokes the webhook if a later webhook changed the pod.
+        (.., Value::Array(terms)) if !terms.contains(&term(nodes)?) => NEXT_TERM,
+        _ => return None,
+    };
+    // The pod's own preferences could all favor the held pod's node, so repeat the term until it outweighs them.
+    let weights = wishes.as_array().into_iter().flatten().filter_map(|wish| wish["weight"].as_u64());
+    let total: u64 = weights.map(|weight| weight.min(WEIGHT)).sum();
+    Some(AffinityPatch { site, nodes, times: usize::try_from(total / WEIGHT + 1).unwrap_or(1).min(MAX_TERMS) })
+}
+
+fn term(nodes: &[String]) -> Option<Value> {
+    let mut json = Vec::new();
+    write_term(&mut json, nodes);
+    serde_json::from_slice(&json).ok()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,109 @@
+use belay_core::labels::HOSTNAME;
+use json_patch::{AddOperation, Patch, PatchOperation};
+use serde_json::json;
+
+use super::*;
+use crate::testing::hold;
+
+fn avoided(phase: Phase, going: &[&str]) -> Vec<String> {
+    let mut hold = hold("web-old-1", "old");
+    hold.status.phase = phase;
+    nodes_to_avoid(&HandoverState { holds: &[&hold], leaving_nodes: &going.iter().copied().collect() })
+}
+
+/// Returns the patch as the API server would parse it.
+fn patch(nodes: &[String], affinity: Option<&Value>) -> Vec<AddOperation> {
+    let mut json = b"[".to_vec();
+    if let Some(adds) = super::patch(nodes, affinity) {
+        adds.write(&mut json);
+    }
+    json.push(b']');
+    let Patch(operations) = serde_json::from_slice(&json).unwrap();
+    let add = |operation| match operation {
+        PatchOperation::Add(add) => add,
+        other => panic!("{other} could fail to apply"),
+    };
+    operations.into_iter().map(add).collect()
+}
+
+#[test]
+fn new_pod_gets_only_a_preferred_node_affinity() {
+    let expected = json!({"nodeAffinity": {PREFERRED: [{
+        "weight": WEIGHT,
+        "preference": {"matchExpressions": [{"key": HOSTNAME, "operator": "NotIn", "values": ["node-1", "node-7"]}]},
+    }]}});
+    for phase in [Phase::Pending, Phase::Active, Phase::Released] {
+        let nodes = avoided(phase, &["node-7"]);
+        assert_eq!(
+            patch(&nodes, None),
+            [AddOperation { path: "/spec/affinity".parse().unwrap(), value: expected.clone() }]
+        );
+        assert_eq!(patch(&nodes, Some(&expected)), [], "reinvocation adds nothing");
+    }
+    assert_eq!(patch(&avoided(Phase::Completed, &["node-7"]), None), [], "no handover runs");
+}
+
+#[test]
+fn node_names_are_escaped_in_json() {
+    let nodes = [r#"a"]}]}},{"op":"remove\"#.to_owned()];
+    let term = &patch(&nodes, None)[0].value["nodeAffinity"][PREFERRED][0];
+    assert_eq!(term["preference"]["matchExpressions"][0]["values"], json!(nodes));
+}
+
+#[test]
+fn term_is_repeated_to_outweigh_existing_preferences() {
+    for (weights, times) in [(&[99][..], 1), (&[50, 50], 2), (&[1000], 2), (&[100; 9], MAX_TERMS)] {
+        let wishes: Vec<_> = weights.iter().map(|weight| json!({"weight": weight})).collect();
+        let affinity = json!({"nodeAffinity": {PREFERRED: wishes}});
+        assert_eq!(patch(&avoided(Phase::Active, &[]), Some(&affinity)).len(), times, "{weights:?}");
+    }
+}
+
+#[test]
+fn truncated_node_list_includes_the_held_pods_node() {
+    let names: Vec<_> = (0..500).map(|number| format!("m-{number:03}")).collect();
+    let found = avoided(Phase::Active, &names.iter().map(String::as_str).collect::<Vec<_>>());
+    assert_eq!((found.len(), found.contains(&"node-1".to_owned())), (MAX_NODES, true));
+}
+
+#[test]
+fn missing_parent_fields_produce_the_same_affinity() {
+    let nodes = avoided(Phase::Active, &[]);
+    let whole = patch(&nodes, None).remove(0).value;
+    for affinity in [json!({}), json!({"nodeAffinity": {}}), json!({"nodeAffinity": {PREFERRED: []}})] {
+        let operations: Vec<_> = patch(&nodes, Some(&affinity)).into_iter().map(PatchOperation::Add).collect();
+        let mut pod = json!({"spec": {"affinity": affinity}});
+        json_patch::patch(&mut pod, &operations).unwrap();
+        assert_eq!(pod["spec"]["affinity"], whole);
+    }
+}
+
+#[test]
+fn the_patch_adds_only_what_is_absent() {
+    let list = format!("/spec/affinity/nodeAffinity/{PREFERRED}");
+    let end = format!("{list}/-");
+    let table = [
+        ("null affinity", Value::Null, Some("/spec/affinity")),
+        ("another kind", json!({"podAntiAffinity": {}}), Some("/spec/affinity/nodeAffinity")),
+        ("an empty kind", json!({"nodeAffinity": {}}), Some(&*list)),
+        ("existing terms", json!({"nodeAffinity": {PREFERRED: [{"weight": 1}]}}), Some(&*end)),
+        ("malformed nodeAffinity", json!({"nodeAffinity": "x"}), None),
+        ("malformed term list", json!({"nodeAffinity": {PREFERRED: {}}}), None),
+    ];
+    for (name, affinity, expected) in table {
+        let path = patch(&avoided(Phase::Active, &[]), Some(&affinity)).pop().map(|add| add.path.to_string());
+        assert_eq!(path.as_deref(), expected, "{name}");
+    }
+}
+
+#[test]
+fn node_names_that_are_not_valid_label_values_are_omitted() {
+    let (longest, too_long) = ("x".repeat(63), "y".repeat(64));
+    assert_eq!(avoided(Phase::Active, &[&longest, &too_long]), ["node-1", &longest]);
+    let mut hold = hold("web-old-1", "old");
+    hold.spec.victim_node = too_long;
+    assert_eq!(
+        nodes_to_avoid(&HandoverState { holds: &[&hold], leaving_nodes: &BTreeSet::from(["node-7"]) }),
+        ["node-7"]
+    );
+}

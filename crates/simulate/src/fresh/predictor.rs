@@ -1,0 +1,265 @@
+//! Predicts the DaemonSet pods and static pods of a new node, and the devices that they use.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use super::published::PublishedDevices;
+use super::reference_node::ReferenceNode;
+use super::unpredictable::UncertaintyCheck;
+use super::{InstanceType, PredictorInput};
+use crate::cluster::claims::{Devices, PodClaims, Reachable, Unallocated};
+use crate::cluster::daemons::{Daemon, PodSource};
+use crate::cluster::expression::{Expression, Labels};
+use crate::cluster::machine::{Machine, Origin};
+use crate::cluster::overhead::{DaemonOverhead, Outcome, Uncertainty};
+use crate::cluster::shape::Shape;
+use crate::cluster::{Cluster, Node, Pod, Pool, Selection, Taint};
+use crate::devices::Usage;
+use crate::ids::{Id, IdVec, NodeId, PodId, PoolId};
+use crate::names::{Name, Names};
+use crate::objects::ResourceSliceSpec;
+use crate::quantity::humanize;
+use crate::reason::{Reason, ReasonDetail};
+
+/// A new node whose labels are all known.
+#[derive(Clone, Debug)]
+pub(crate) struct NewNodeSpec {
+    pub(crate) name: Name,
+    pub(crate) labels: Labels,
+    pub(crate) taints: Box<[Taint]>,
+}
+
+/// A new node without pods.
+pub(crate) struct EmptyNode<'a> {
+    pub(crate) allocatable: &'a [i64],
+    pub(crate) machine: Arc<Machine>,
+    /// Returns whether the node's labels can match a node selector term.
+    pub(crate) matches: &'a dyn Fn(&Names, &[Expression]) -> bool,
+}
+
+/// A predictor for the pods and devices of new nodes.
+pub(crate) struct Predictor<'a> {
+    pub(crate) names: &'a mut Names,
+    pub(crate) devices: &'a mut Devices,
+    pub(crate) published: PublishedDevices<'a>,
+    pub(crate) resources: &'a [Name],
+    pub(crate) shapes: &'a [Arc<Shape>],
+    pub(crate) nodes: &'a IdVec<NodeId, Node>,
+    pub(crate) pods: &'a IdVec<PodId, Pod>,
+    pub(crate) pools: &'a IdVec<PoolId, Pool>,
+    pub(crate) capacities: &'a IdVec<NodeId, Box<[i64]>>,
+    pub(crate) allocatables: &'a IdVec<NodeId, Box<[i64]>>,
+    pub(crate) daemons: &'a [Arc<Daemon>],
+    pub(crate) types: &'a [InstanceType],
+    /// Cached machines without a reference node, by instance type. `Name::NONE` maps to the machine without devices.
+    pub(crate) machines: HashMap<Name, Arc<Machine>>,
+}
+
+impl<'a> Predictor<'a> {
+    /// Creates a predictor for the new nodes of this cluster.
+    pub(crate) fn new(cluster: &'a mut Cluster, input: &'a PredictorInput) -> Self {
+        Self {
+            names: &mut cluster.names,
+            devices: &mut cluster.devices,
+            published: PublishedDevices::new(&input.devices),
+            resources: &cluster.resources,
+            shapes: &cluster.shapes,
+            nodes: &cluster.nodes,
+            pods: &cluster.pods,
+            pools: &cluster.pools,
+            capacities: &cluster.capacities,
+            allocatables: &cluster.allocatables,
+            daemons: &cluster.daemons,
+            types: &input.types,
+            machines: HashMap::new(),
+        }
+    }
+
+    /// Returns, for each DaemonSet, whether it would run a pod on the node.
+    pub(crate) fn daemon_sets(&self, likeness: &NewNodeSpec, model: Option<&ReferenceNode>) -> Vec<bool> {
+        let selection = Selection::new([(likeness.name, &*likeness.labels, &*likeness.taints)].into_iter());
+        let wants = |daemon: &Arc<Daemon>| match model.filter(|_| daemon.is_inferred) {
+            Some(model) => self.nodes[model.node].pods.iter().any(|pod| daemon.owns(&self.pods[*pod])),
+            None => daemon.nodes(self.names, self.shapes, &selection).contains(NodeId::from_index(0)),
+        };
+        self.daemons.iter().map(wants).collect()
+    }
+
+    /// Returns the reference node's allocatable resources, assuming that all device plugin devices are healthy.
+    pub(crate) fn allocatable(&self, model: &ReferenceNode) -> Box<[i64]> {
+        let (has, capacity) = (&self.allocatables[model.node], &self.capacities[model.node]);
+        let amounts = self.resources.iter().zip(has.iter().zip(capacity));
+        amounts
+            .map(|(name, (has, all))| if self.names.text(*name).contains('/') { *has.max(all) } else { *has })
+            .collect()
+    }
+
+    /// Returns a pool's static pods. They bypass the scheduler and are placed first.
+    pub(crate) fn static_pods(&mut self, model: &ReferenceNode) -> Vec<Arc<Daemon>> {
+        model.static_pods(self.names, self.nodes, self.pods).into_iter().map(Arc::new).collect()
+    }
+
+    /// Returns the devices of a new node. The sources, in order of precedence, are the reference node, the instance
+    /// type's `resourceSlices`, and any existing node of that type.
+    pub(crate) fn machine(&mut self, model: Option<&ReferenceNode>, instance_type: Option<Name>) -> Arc<Machine> {
+        let types = self.types;
+        let given = instance_type.and_then(|name| types.iter().find(|one| one.name == self.names.text(name)));
+        let given = given.map_or(&[][..], |one| &one.resource_slices);
+        if let Some(machine) = model.map(|model| self.machine_from_reference(model))
+            && (given.is_empty() || !machine.slices.is_empty())
+        {
+            return Arc::new(machine);
+        }
+        let name = instance_type.unwrap_or(Name::NONE);
+        if let Some(known) = self.machines.get(&name) {
+            return Arc::clone(known);
+        }
+        let of_type =
+            self.nodes.iter_enumerated().filter(|(_, node)| name.is_some() && node.instance_type == instance_type);
+        let machine = match ReferenceNode::select(self.names, self.nodes, of_type.map(|(number, _)| number)) {
+            _ if !given.is_empty() => Arc::new(Machine::from_instance_type(&mut self.devices.catalog, given)),
+            Some(model) => Arc::new(self.machine_from_reference(&model)),
+            None => self.without_devices(),
+        };
+        self.machines.insert(name, Arc::clone(&machine));
+        machine
+    }
+
+    /// Returns a machine without devices. If any instance type lists devices, the others are known to have none.
+    fn without_devices(&mut self) -> Arc<Machine> {
+        let is_told = self.types.iter().any(|one| !one.resource_slices.is_empty());
+        let origin = if is_told { Origin::InstanceType } else { Origin::Unknown };
+        let new = || Arc::new(Machine::from_reference_node(&mut self.devices.catalog, origin, &[]));
+        Arc::clone(self.machines.entry(Name::NONE).or_insert_with(new))
+    }
+
+    fn machine_from_reference(&mut self, model: &ReferenceNode) -> Machine {
+        let node = |number: &NodeId| &self.nodes[*number];
+        let is_alike = |peer: &NodeId| node(peer).instance_type == node(&model.node).instance_type;
+        let peers: Vec<NodeId> = model.peers.iter().copied().filter(is_alike).collect();
+        let name = |number: &NodeId| self.names.text(node(number).name);
+        let mut slices: Vec<_> = peers.iter().map(|peer| self.published.slices_for_node(name(peer))).collect();
+        // If all peers have a driver that the reference node lacks, assume that it has not started there yet.
+        if let [own, others @ ..] = &mut *slices
+            && let Some((next, first)) = peers.get(1).zip(others.first())
+        {
+            let has = |slices: &[ResourceSliceSpec], driver: &str| slices.iter().any(|slice| slice.driver == driver);
+            let is_late = |slice: &&ResourceSliceSpec| {
+                !has(own, &slice.driver) && others.iter().all(|other| has(other, &slice.driver))
+            };
+            let mut late: Vec<_> = first.iter().filter(is_late).cloned().collect();
+            for slice in &mut late {
+                slice.pool.name = slice.pool.name.replacen(name(next), name(&model.node), 1);
+            }
+            own.append(&mut late);
+        }
+        let origin = Origin::Node(self.names.text(node(&model.node).name).to_owned(), peers);
+        Machine::from_reference_node(&mut self.devices.catalog, origin, &slices)
+    }
+
+    /// Places the static pods and the pods of the `wanted` DaemonSets on an empty node.
+    pub(crate) fn place_daemons(
+        &self,
+        empty: &EmptyNode<'_>,
+        static_pods: &[Arc<Daemon>],
+        wanted: &[bool],
+    ) -> DaemonOverhead {
+        let mut carried = DaemonOverhead {
+            requests: vec![0; self.resources.len()].into(),
+            ports: Vec::new(),
+            pods: Vec::new(),
+            usage: Usage::new(&empty.machine.inventory),
+            machine: Arc::clone(&empty.machine),
+        };
+        let of_sets = self.daemons.iter().zip(wanted).filter(|(_, is_wanted)| **is_wanted).map(|(daemon, _)| daemon);
+        for daemon in static_pods.iter().chain(of_sets) {
+            let shape = &self.shapes[daemon.shape as usize];
+            let outcome = match (self.check_ports_and_resources(empty, &carried, shape), daemon.claims) {
+                (Some(why), _) => Outcome::NoRoom(why),
+                (None, Some(claims)) => {
+                    self.allocate(empty, &mut carried.usage, &self.devices.pod_claims[claims as usize])
+                }
+                (None, None) => self.static_claim(daemon).map_or(Outcome::Runs(Vec::new()), Outcome::Unpredictable),
+            };
+            if outcome.uses_resources() {
+                carried.add(shape);
+            }
+            carried.pods.push((Arc::clone(daemon), outcome));
+        }
+        carried
+    }
+
+    fn check_ports_and_resources(
+        &self,
+        empty: &EmptyNode<'_>,
+        carried: &DaemonOverhead,
+        shape: &Shape,
+    ) -> Option<ReasonDetail> {
+        if let Some(port) = shape.ports.iter().find(|port| carried.ports.iter().any(|other| port.conflicts_with(other)))
+        {
+            let message = format!("host port {} is already in use", port.port);
+            return Some(ReasonDetail { reason: Reason::HostPorts, message });
+        }
+        shape.requests.iter().find_map(|(resource, amount)| {
+            let place = resource.0 as usize;
+            let left = empty.allocatable[place].saturating_sub(carried.requests[place]);
+            let name = self.names.text(self.resources[place]);
+            let words = || {
+                format!(
+                    "insufficient {name}: {} requested, {} available",
+                    humanize(name, *amount),
+                    humanize(name, left)
+                )
+            };
+            (*amount > left).then(|| ReasonDetail { reason: Reason::Resources, message: words() })
+        })
+    }
+
+    /// Reports a claim on a static pod, which the kubelet and the API server both reject (kubernetes/kubernetes#131844).
+    fn static_claim(&self, daemon: &Daemon) -> Option<Uncertainty> {
+        let claim = daemon.claim_names.first().filter(|_| daemon.source == PodSource::Static)?.name;
+        let message =
+            format!("claim {}: ignored, because static pods cannot use ResourceClaims", self.names.text(claim));
+        Some(Uncertainty { claim, why: ReasonDetail { reason: Reason::StaticPodClaim, message } })
+    }
+
+    fn allocate(&self, empty: &EmptyNode<'_>, usage: &mut Usage, claims: &PodClaims) -> Outcome {
+        let (names, devices, inventory) = (&*self.names, &*self.devices, &empty.machine.inventory);
+        if let Some((claim, why)) = claims.not_found() {
+            return Outcome::Unpredictable(Uncertainty { claim, why });
+        }
+        let reaches = |reach: &Reachable| reach.terms.iter().any(|term| (empty.matches)(names, term));
+        if let Some(message) = devices.allocation_conflict(names, claims, &devices.claims, reaches) {
+            return Outcome::NoRoom(ReasonDetail { reason: Reason::Devices, message });
+        }
+        if let Some((claim, _)) = claims.shared().find(|(_, number)| devices.claims[*number].held.is_none()) {
+            let what = "shared by all pods of the DaemonSet, so its allocation depends on which pod is scheduled first";
+            let why = ReasonDetail { reason: Reason::SharedClaim, message: claim.describe(names, what) };
+            return Outcome::Unpredictable(Uncertainty { claim: claim.name, why });
+        }
+        let mut unallocated = Unallocated::default();
+        unallocated.collect(claims, &devices.claims, empty.allocatable);
+        match inventory.allocate(&devices.catalog, usage, Machine::NODE, &unallocated.specs) {
+            Ok(allocations) => {
+                for allocation in &allocations {
+                    usage.take(inventory, allocation);
+                }
+                Outcome::Runs(unallocated.places.into_iter().zip(allocations).collect())
+            }
+            Err(refusal) => {
+                match (UncertaintyCheck { names, devices, machine: &empty.machine }).uncertainty(
+                    claims,
+                    &unallocated,
+                    refusal,
+                ) {
+                    Some(uncertainty) => Outcome::Unpredictable(uncertainty),
+                    None => {
+                        let message =
+                            devices.explain(names, (inventory, usage, Machine::NODE), (claims, &unallocated), refusal);
+                        Outcome::NoRoom(ReasonDetail { reason: Reason::Devices, message })
+                    }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! Rechecks a pod against the API server if a stale cache could wrongly allow its eviction.
+
+use belay_decide::answer::{Allowed, Answer as Decided, Held};
+use belay_decide::busy::OnBusy;
+use belay_decide::hold;
+use belay_decide::hold::stale_cache::{self, PodProtection};
+use belay_decide::view::Strategy;
+use jiff::Timestamp;
+
+use super::Handlers;
+use super::busy::matching_rule;
+use super::memory::StaleSince;
+use belay_cluster::cache::index::derive_workload_name;
+use belay_cluster::live::pods::LiveReader;
+use belay_cluster::project;
+use belay_cluster::settings::Settings;
+use belay_cluster::watch::subset::PodSubset;
+
+/// Returns a hold if the cache would allow the eviction, but a live read shows that the pod is protected.
+/// `is_allowed_by_rule` means that the pod's busy rule allowed the eviction, after its own live read if one was needed.
+///
+/// If the read fails, the cached decision applies. An API server that cannot serve a read is unlikely to evict the pod.
+pub(super) async fn hold_if_stale(
+    handlers: &Handlers,
+    settings: &Settings,
+    asked: &hold::Request<'_>,
+    is_allowed_by_rule: bool,
+    by_cache: &Decided,
+    live: Option<&LiveReader>,
+) -> Option<Held> {
+    // Most evictions that reach this point are already held, so skip the second cache lookup.
+    if matches!(by_cache, Decided::Hold(_)) {
+        return None;
+    }
+    let now = handlers.clock.now();
+    let (namespace, name) = (asked.namespace, asked.name);
+    let may_be_behind = !settings.rules.excludes(namespace) && handlers.is_synced();
+    if !may_be_behind || !may_be_stale(handlers, settings, asked, by_cache, now.wall) {
+        return None;
+    }
+    let live = match live?.read_pod(namespace, name).await {
+        Ok(live) => live?,
+        Err(problem) => {
+            tracing::warn!(
+                %namespace,
+                pod = %name,
+                %problem,
+                "failed to read a new or uncached pod from the API server; allowing its eviction based on the cache"
+            );
+            return None;
+        }
+    };
+    let view = project::pod(&live, false);
+    let mut memory = handlers.stale_pods.lock();
+    let first = memory.get(&view.uid).map_or(now, |StaleSince(first)| first);
+    let mut concern = pod_protection(handlers, settings, asked, is_allowed_by_rule, &live);
+    // The cache already shows the pod as running but not ready, and the decision accounted for that.
+    concern.unready &= *by_cache != Decided::Allow(Allowed::NotReady);
+    let held = stale_cache::hold(asked, &settings.rules, &view, concern, first, now)?;
+    if !asked.dry_run {
+        memory.put(&view.uid, StaleSince(first));
+    }
+    Some(held)
+}
+
+fn may_be_stale(
+    handlers: &Handlers,
+    settings: &Settings,
+    asked: &hold::Request<'_>,
+    by_cache: &Decided,
+    now: Timestamp,
+) -> bool {
+    handlers.index.with_eviction_facts(asked.namespace, asked.name, &settings.default_policy, true, |facts| {
+        // A pod that was held is already cached. Do not override its deadline or release.
+        let is_remembered = |uid: &str| handlers.victims.lock().get(uid).is_some();
+        let was_held = || facts.hold.is_some() || facts.victim.is_some_and(|victim| is_remembered(&victim.uid));
+        stale_cache::may_be_stale(by_cache, facts.victim, now) && !was_held()
+    })
+}
+
+fn pod_protection(
+    handlers: &Handlers,
+    settings: &Settings,
+    asked: &hold::Request<'_>,
+    is_allowed_by_rule: bool,
+    live: &PodSubset,
+) -> PodProtection {
+    let meta = &live.metadata;
+    let owners = meta.owner_references.iter().flatten();
+    let mut sets = owners.filter(|owner| owner.controller == Some(true) && owner.kind == "ReplicaSet");
+    let strategy = sets.next().filter(|_| settings.hold_enabled).and_then(|set| {
+        let workload = derive_workload_name(&set.name, |key| meta.labels.as_ref()?.get(key).map(String::as_str))?;
+        handlers.index.strategy_if_held(asked.namespace, &workload, &settings.default_policy, asked.evictor)
+    });
+    let rule = matching_rule(handlers, meta).and_then(|number| handlers.index.rules().get(number));
+    PodProtection {
+        rule: !is_allowed_by_rule && rule.is_some_and(|rule| rule.spec.on_busy == OnBusy::Hold),
+        policy: strategy.is_some(),
+        unready: strategy == Some(Strategy::Recreate),
+    }
+}

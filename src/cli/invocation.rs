@@ -1,0 +1,71 @@
+//! Detects whether the binary runs as `belay` or as a kubectl plugin.
+
+use std::ffi::OsStr;
+use std::path::Path;
+
+use clap::{Command, CommandFactory as _};
+
+use super::Cli;
+
+/// The executable that kubectl runs for `kubectl belay`
+/// (kubernetes/kubernetes, `staging/src/k8s.io/kubectl/pkg/cmd/cmd.go`, `HandlePluginCommand`).
+const PLUGIN: &str = "kubectl-belay";
+
+/// The executable that kubectl runs to complete the plugin's arguments
+/// (same repository, `staging/src/k8s.io/kubectl/pkg/cmd/plugin_completion.go`).
+const COMPLETER: &str = "kubectl_complete-belay";
+
+/// The name under which the binary was invoked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum InvokedAs {
+    /// `belay`, or any other file name.
+    Program,
+    /// `kubectl belay`.
+    Plugin,
+    /// `kubectl_complete-belay`, which completes the arguments of `kubectl belay`.
+    Completer,
+}
+
+impl InvokedAs {
+    /// Detects the invocation from the process's first argument.
+    pub(super) fn from_arg0(program: Option<&OsStr>) -> Self {
+        let file = program.and_then(|program| Path::new(program).file_name()?.to_str());
+        match file.map(|file| file.strip_suffix(".exe").unwrap_or(file)) {
+            Some(PLUGIN) => Self::Plugin,
+            Some(COMPLETER) => Self::Completer,
+            _ => Self::Program,
+        }
+    }
+
+    /// Returns the command name that users type.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Program => "belay",
+            Self::Plugin | Self::Completer => "kubectl belay",
+        }
+    }
+
+    /// Returns the executable name that the completion script is registered for.
+    pub(super) fn executable(self) -> &'static str {
+        match self {
+            Self::Program => "belay",
+            Self::Plugin | Self::Completer => PLUGIN,
+        }
+    }
+
+    /// Returns the command line definition, with this name in the usage and examples.
+    pub(super) fn command(self) -> Command {
+        with_name_in_examples(Cli::command().bin_name(self.name()), self.name())
+    }
+}
+
+fn with_name_in_examples(command: Command, name: &str) -> Command {
+    let command = command.mut_subcommands(|command| with_name_in_examples(command, name));
+    match command.get_after_help().map(|help| help.to_string().replace("\n  belay ", &format!("\n  {name} "))) {
+        Some(help) => command.after_help(help),
+        None => command,
+    }
+}
+
+#[cfg(test)]
+mod tests;
