@@ -65,16 +65,16 @@ const ALIASES: [(&str, &str); 18] = [
     ("belay::cluster", "belay_cluster"),
     ("belay::controllers", "belay_controllers"),
     ("belay::controllers::mistakes", "belay_controllers::config_check"),
-    ("belay_controllers::mistakes", "belay_controllers::config_check"),
+    ("belay::webhook::unseen", "belay_webhook::stale_cache"),
     ("belay::settings", "belay_cluster::settings"),
     ("belay::tasks", "belay_cluster::tasks"),
     ("belay::cli", "belay::server"),
     ("belay::cli", "belay::cleanup"),
-    ("belay::cli", "belay_cluster::fill"),
+    ("belay::cli", "belay_cluster::populate"),
     ("belay::cli::webhook", "belay::server::webhook"),
     ("belay::cli::controller", "belay::server::controller"),
     ("belay::cli::cleanup", "belay::cleanup"),
-    ("belay::cli::fill", "belay_cluster::fill"),
+    ("belay::cli::fill", "belay_cluster::populate"),
 ];
 
 /// Translates a directive using [`ALIASES`]. Returns each result with the alias's length; longer is more specific.
