@@ -146,7 +146,7 @@ impl Controller {
         }
     }
 
-    /// Reconciles once and returns the delay until the next run. The error in `reported` is not logged again.
+    /// Reconciles once and returns the delay until the next run. An error equal to `last_error` is not logged again.
     async fn reconcile(&mut self, reported: &mut Option<String>) -> Duration {
         if !self.leadership.is_leader() {
             self.clear_leader_state();
@@ -265,7 +265,7 @@ impl Controller {
         format!("Secret {}/{name}", self.namespace)
     }
 
-    /// Creates the Secret, or replaces it with the resource version of `present` as a precondition.
+    /// Creates the Secret, or replaces it with the resource version of `existing` as a precondition.
     async fn write(&self, name: &str, present: Option<Secret>, secret: &CaSecret) -> Result<(), StepError> {
         let api: Api<Secret> = Api::namespaced(self.client.clone(), &self.namespace);
         let data = secret.to_data().into_iter().map(|(key, value)| (key, ByteString(value))).collect();

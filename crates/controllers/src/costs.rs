@@ -1,5 +1,5 @@
-//! The deletion cost controller. It ranks the nodes when the cluster changes, and sets each pod's annotation to the
-//! value that `decide::cost` computes.
+//! The deletion cost controller. When the cluster changes, it ranks the nodes in the order in which scale-downs should
+//! empty them. It then sets each pod's `pod-deletion-cost` annotation to the value that `decide::cost` computes.
 //!
 //! # Events
 //!
@@ -302,7 +302,7 @@ impl Controller {
     }
 }
 
-/// Returns the wall-clock time after `pause`.
+/// Returns the wall-clock time after `delay`.
 fn time_after(pause: Duration) -> Option<Timestamp> {
     Clock::wall().saturating_add(SignedDuration::try_from(pause).ok()?).ok()
 }

@@ -1,5 +1,7 @@
 //! The consolidation executor. In `Execute` mode, it selects one command at a time and executes the steps from
 //! `belay_decide::consolidation`. In `Advise` mode, it only cleans up after earlier commands.
+//!
+//! A command is a set of nodes to remove, plus at most one replacement node.
 
 mod basis;
 mod observe;

@@ -1,7 +1,8 @@
 //! Keeps the ConsolidationPlan up to date while this replica is the leader.
 //!
 //! A new plan is computed when the cluster changes, when the last search was incomplete, or when the passage of time
-//! affects the result. It starts no sooner than `consolidation.interval` after the previous plan finished.
+//! affects the result. It starts no sooner than `consolidation.interval` after the previous plan finished, unless the
+//! executor requests a new plan because a command has ended.
 
 mod cache;
 mod planner;

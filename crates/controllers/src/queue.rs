@@ -82,7 +82,7 @@ pub async fn run<W: Reconciler>(work: W, leadership: &Leadership, health: &[Heal
     let mut in_flight = FuturesUnordered::new();
     let mut busy: HashSet<W::Key> = HashSet::new();
     let mut due = DueQueue::default();
-    // Whether a full resync is needed because changes may have been missed.
+    // Set at the start and while this replica is a follower, because changes may have been missed.
     let mut missed = true;
     loop {
         let sleep = wakes.sleep(Clock::wall());
@@ -154,7 +154,7 @@ impl<K: Clone + Eq + Hash> DueQueue<K> {
         if is_urgent { &mut self.urgent } else { &mut self.others }.push_back(key);
     }
 
-    /// Removes and returns up to `room` keys, skipping those in `busy`.
+    /// Removes and returns up to `limit` keys, skipping those in `in_flight`.
     fn take(&mut self, room: usize, busy: &HashSet<K>) -> Vec<K> {
         let mut taken = Vec::new();
         for (queue, is_urgent) in [(&mut self.urgent, true), (&mut self.others, false)] {
@@ -234,8 +234,8 @@ fn pause_after(error: &ApplyError) -> SignedDuration {
     if soon { RETRY } else { RETRY_REFUSED }
 }
 
-/// Logs a failed write of `what` to a pod and returns the time to retry. The delay doubles for each of the `before`
-/// previous consecutive failures.
+/// Logs a failed write of `what` to a pod and returns the time to retry. The delay doubles for each of the
+/// `previous_failures`, which counts consecutive failures.
 pub fn handle_pod_write_error(pod: &PodKey, what: &str, error: &ApplyError, before: u32, now: Timestamp) -> Timestamp {
     if error.is_benign() {
         tracing::debug!(%pod, %error, "write skipped; requeueing");

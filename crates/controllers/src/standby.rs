@@ -1,4 +1,5 @@
-//! The standby controller. It assigns the webhook replicas to the Services of the two standby webhook entries.
+//! The standby controller. It assigns the webhook replicas to the Services of the two standby webhook entries, by
+//! setting a label on each replica's pod.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

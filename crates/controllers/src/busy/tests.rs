@@ -242,7 +242,7 @@ async fn pod_is_skipped_until_cache_reflects_write() {
     stage.sync_pod();
     stage.reconcile().await;
     for _ in 0..3 {
-        assert_eq!(stage.reconcile().await, (no_requests(), Some(2)), "another patch would conflict");
+        assert_eq!(stage.reconcile().await, (no_requests(), Some(2)), "a patch from the stale cache would conflict");
     }
     stage.sync_pod();
     assert_eq!(stage.reconcile().await, (no_requests(), None));
@@ -267,7 +267,7 @@ async fn changed_hint_is_yielded_and_counted_after_patch() {
     stage.sync_pod();
     stage.stored.write(&json!({"metadata": {"annotations": {"note": "x"}}}));
     stage.reconcile().await;
-    assert_eq!(stage.metric("belay_hint_conflicts_total").as_deref(), Some("0"), "it was not written");
+    assert_eq!(stage.metric("belay_hint_conflicts_total").as_deref(), Some("0"), "a failed patch must not be counted");
     stage.sync_pod();
     stage.reconcile().await;
     assert_eq!(stage.stored.get()["metadata"]["annotations"], json!({SAFE: "false", "note": "x"}));
@@ -306,7 +306,7 @@ async fn hints_are_removed_from_ungoverned_pod() {
     stage.sync_pod();
     assert_eq!(stage.reconcile().await, (vec![GET.into(), PATCH.into()], None));
     let meta = stage.stored.get()["metadata"].clone();
-    assert_eq!(meta["annotations"], json!({"karpenter.sh/do-not-disrupt": "true"}), "not owned by Belay");
+    assert_eq!(meta["annotations"], json!({"karpenter.sh/do-not-disrupt": "true"}), "a foreign hint must remain");
     assert_eq!(meta["labels"], json!({"app": "none"}));
     // The watch has not delivered the patch yet.
     assert_eq!(stage.reconcile().await, (vec![GET.into()], None));
@@ -364,7 +364,7 @@ async fn losing_leadership_clears_metrics_and_state() {
     stage.controller.observe(true);
     stage.sync_pod();
     stage.reconcile().await;
-    assert_eq!(stage.counted("plain", "Busy").as_deref(), Some("1"), "counted again");
+    assert_eq!(stage.counted("plain", "Busy").as_deref(), Some("1"), "the new leader must count the pod again");
 }
 
 #[tokio::test]

@@ -44,7 +44,7 @@ struct Stored {
 impl Stored {
     /// Applies a merge patch and increments the resource version.
     fn write(&mut self, name: &str, merge: &Value) -> Value {
-        let pod = self.pods.get_mut(name).expect("the test names a pod that is there");
+        let pod = self.pods.get_mut(name).expect("the mock API server has no pod with this name");
         json_patch::merge(pod, merge);
         let version: u64 = pod["metadata"]["resourceVersion"].as_str().unwrap().parse().unwrap();
         pod["metadata"]["resourceVersion"] = json!((version + 1).to_string());
@@ -242,7 +242,7 @@ impl Fixture {
     }
 
     fn rank(&self, node: &str) -> i32 {
-        self.controller.costs.read(|cluster| cluster.ranking().rank_of(node)).expect("it has a rank")
+        self.controller.costs.read(|cluster| cluster.ranking().rank_of(node)).expect("the node has no rank")
     }
 
     fn patches(&self) -> Vec<RecordedRequest> {
@@ -255,7 +255,7 @@ impl Fixture {
         events.iter().map(|event| (text(&event["reason"]), event_object(event))).collect()
     }
 
-    /// Waits for pending Events, then removes and returns all stored Events.
+    /// Publishes a marker Event and waits for it to arrive, then removes and returns the Events stored before it.
     async fn take_events(&self) -> Vec<Value> {
         let applier = &self.controller.shared.applier;
         let mark =

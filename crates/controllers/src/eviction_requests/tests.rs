@@ -272,7 +272,7 @@ async fn eviction_conflict_is_retried_soon() {
     stage.sync_hold(&json!({}));
     stage.stored.eviction.lock()["metadata"]["resourceVersion"] = json!("9");
     assert_eq!(stage.reconcile().await, (vec![RESPOND.into()], Some(2)));
-    assert!(!stage.counted("Held"), "nothing was reported");
+    assert!(!stage.counted("Held"), "a failed status patch must not be counted");
     stage.sync_eviction();
     assert_eq!(stage.reconcile().await.0, [RESPOND]);
     assert!(stage.counted("Held"));
@@ -287,7 +287,7 @@ async fn denied_hold_is_retried_then_passed_to_next_responder() {
         stage.sync_eviction();
     };
     began(10);
-    assert_eq!(stage.reconcile().await, (vec![CREATE.into()], Some(15)), "a user must fix the cause first");
+    assert_eq!(stage.reconcile().await, (vec![CREATE.into()], Some(15)), "a 403 must use the slow retry delay");
     assert!(stage.reported()["completionTime"].is_null());
     began(31);
     assert_eq!(stage.reconcile().await, (vec![CREATE.into(), RESPOND.into()], Some(15)));
@@ -336,7 +336,7 @@ async fn busy_pod_is_held_and_idle_state_is_confirmed_live() {
     stage.stored.pod.lock()["metadata"]["annotations"] = json!({});
     stage.sync_pod();
     *stage.stored.pod.lock() = with_job;
-    assert_eq!(stage.reconcile().await.0, [GET_POD], "another job has begun");
+    assert_eq!(stage.reconcile().await.0, [GET_POD], "the hold must continue while the live pod is busy");
     stage.stored.pod.lock()["metadata"]["annotations"] = json!({});
     assert_eq!(stage.reconcile().await.0, [GET_POD, RESPOND]);
     assert_eq!(stage.reported()["message"], "Idle: nothing holds the pod");

@@ -89,7 +89,7 @@ async fn live_read_returns_only_the_workloads_pods() {
     .await;
     let live = stage.controller.read_live_pods(&key(), &stage.pod_query(), Timestamp::UNIX_EPOCH).await.unwrap();
     let names: Vec<_> = live.iter().map(|pod| &*pod.pod.name).collect();
-    assert_eq!(names, ["web-1-a", "web-1-b"], "labels alone do not make a pod the workload's");
+    assert_eq!(names, ["web-1-a", "web-1-b"], "a pod of another workload's ReplicaSet must be skipped");
     let first = &live[0];
     assert_eq!((first.value.as_deref(), &*first.resource_version), (Some("-9"), "7"));
     assert_eq!(first.record.render().as_deref(), Some(r#"{"controller.kubernetes.io/pod-deletion-cost":"-9"}"#));
@@ -132,9 +132,9 @@ async fn workload_is_skipped_until_cache_reflects_restore() {
             "labels": {"belay.dev/surge": null}}});
     assert_eq!(asked[0].body, expected);
     assert_eq!(asked[0].query["fieldManager"], "flux");
-    let wake = stage.controller.reconcile(&key()).await.expect("the workload is requeued");
-    assert!(wake > now, "the cache does not reflect the write yet");
-    assert!(stage.api.take_requests().is_empty(), "nothing is decided from a stale cache");
+    let wake = stage.controller.reconcile(&key()).await.expect("the workload was not requeued");
+    assert!(wake > now, "the requeue must wait for the cache to reflect the write");
+    assert!(stage.api.take_requests().is_empty(), "a stale cache must not cause requests");
 }
 
 #[tokio::test]
@@ -171,6 +171,6 @@ async fn min_replicas_is_restored_after_deployment_is_deleted() {
     assert!(stage.controller.reconcile(&key()).await.is_some(), "waits for the cache to reflect the write");
     assert!(
         stage.api.take_requests().iter().all(|asked| asked.method_and_path.contains("events")),
-        "and not written again"
+        "the autoscaler must not be patched again"
     );
 }

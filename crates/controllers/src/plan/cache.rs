@@ -56,7 +56,7 @@ pub(super) struct ClusterInfo {
 }
 
 impl Cache {
-    /// Starts the watches. `types` is the name of the instance types ConfigMap in `namespace`, or is empty.
+    /// Starts the watches. `types_config_map` names the instance types ConfigMap in `namespace`, or is empty.
     pub(super) fn start(watches: &Watches, namespace: &str, types: &str, changes: watch::Sender<u64>) -> Self {
         let objects = Objects::new(changes);
         let kinds = Kind::ALL.iter().map(|&kind| {

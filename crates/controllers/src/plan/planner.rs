@@ -56,8 +56,8 @@ impl Planner {
 
     /// Runs `job` on a model of the current cluster. `edit` can modify each object, or drop it by returning `false`.
     ///
-    /// `job` receives a closure that returns whether to continue. It returns `false` after `consolidation.deadline` or
-    /// on cancellation, which happens when leadership is lost or this future is dropped.
+    /// `job` receives a closure that returns whether to continue. That closure returns `false` after
+    /// `consolidation.deadline` or on cancellation, which happens when leadership is lost or this future is dropped.
     ///
     /// Returns `None` if the job was cancelled or the cache is not synced.
     pub async fn on_cluster<T: Send + 'static>(

@@ -1,4 +1,7 @@
 //! Pure functions that build the ConsolidationPlan's status and decide whether it must be written.
+//!
+//! A command is a set of nodes to remove, plus at most one replacement node. A lane is a group of candidate nodes that
+//! is searched separately, such as the whole cluster or one pool.
 
 #[cfg(test)]
 mod tests;

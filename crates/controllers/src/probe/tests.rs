@@ -44,7 +44,7 @@ impl Stored {
                 "webhooks": [entry(EVICTION_ENTRY, "/validate/eviction"), entry(CANARY_ENTRY, "/validate/canary")],
             }));
         }
-        let nonce = asked.body["metadata"]["annotations"][ANNOTATION].as_str().expect("an eviction with a nonce");
+        let nonce = asked.body["metadata"]["annotations"][ANNOTATION].as_str().expect("the eviction has no nonce");
         match self.connectivity {
             Connectivity::Open => Reply::NoSuchPod(vec![echo(nonce, "belay-webhook-1").unwrap()]),
             Connectivity::Blocked => Reply::NoSuchPod(Vec::new()),
@@ -114,7 +114,7 @@ async fn outage_and_recovery_each_publish_one_event() {
     assert_eq!(stage.reached().as_deref(), Some("1"));
     for _ in 0..4 {
         assert_eq!(stage.probe(Connectivity::Blocked).await, RETRY_INTERVAL, "probes more often during an outage");
-        assert_eq!(stage.reached().as_deref(), Some("0"), "at the first miss");
+        assert_eq!(stage.reached().as_deref(), Some("0"), "the metric must be 0 from the first failed probe");
     }
     let lost = stage.event().await;
     assert_eq!((&lost["reason"], &lost["type"]), (&json!("WebhookNotReached"), &json!("Warning")));
@@ -141,7 +141,7 @@ async fn forbidden_probe_reports_no_reachability() {
     assert!(text.contains("belay_probes_total{result=\"Refused\"} 3"), "{text}");
     stage.probe(Connectivity::Blocked).await;
     stage.probe(Connectivity::Blocked).await;
-    assert_eq!(stage.event().await["reason"], "WebhookNotReached", "this is the first Event");
+    assert_eq!(stage.event().await["reason"], "WebhookNotReached", "forbidden probes must publish no Event");
 }
 
 #[tokio::test]
@@ -170,5 +170,5 @@ async fn follower_does_not_probe_and_clears_metrics() {
     until(&|| is_served("0")).await;
     stop.cancel();
     running.await.unwrap();
-    assert!(stored.lock().events.is_empty(), "a single miss");
+    assert!(stored.lock().events.is_empty(), "a single failed probe must publish no Event");
 }

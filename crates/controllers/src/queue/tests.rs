@@ -33,7 +33,7 @@ struct ReconcileCall {
 
 impl ReconcileCall {
     fn end(self, wake: Option<Timestamp>) {
-        self.end.send(wake).expect("the loop waits for it");
+        self.end.send(wake).expect("the queue dropped the reconcile");
     }
 }
 
@@ -61,8 +61,8 @@ impl Reconciler for MockReconciler {
             *most = now.max(*most);
         }
         let (end, ended) = oneshot::channel();
-        self.calls.send(ReconcileCall { key: *key, end }).expect("the test listens");
-        let wake = ended.await.expect("the test ends each reconcile");
+        self.calls.send(ReconcileCall { key: *key, end }).expect("the test dropped the receiver");
+        let wake = ended.await.expect("the test dropped the reconcile without ending it");
         self.shared.in_flight.lock().remove(key);
         wake
     }
@@ -157,7 +157,7 @@ impl Running {
     }
 
     async fn ended(self) {
-        tokio::time::timeout(TIMEOUT, self.task).await.expect("the loop does not end").unwrap();
+        tokio::time::timeout(TIMEOUT, self.task).await.expect("the queue did not stop").unwrap();
     }
 }
 
@@ -177,7 +177,7 @@ async fn key_is_reconciled_on_change_and_on_timer() {
     let wake = within(50);
     running.expect_reconcile(1, Some(wake)).await;
     running.expect_reconcile(1, None).await;
-    assert!(Clock::wall() >= wake, "not before");
+    assert!(Clock::wall() >= wake, "the key was reconciled before its timer expired");
     // Without a timer, key 1 is reconciled only when it changes, so key 2 is next.
     running.touch([2]);
     running.expect_reconcile(2, None).await;
@@ -194,7 +194,7 @@ async fn change_reconciles_immediately_and_resets_timer() {
     let wake = within(50);
     running.expect_reconcile(1, Some(wake)).await;
     running.expect_reconcile(1, Some(never())).await;
-    assert!(Clock::wall() >= wake, "the later time counts");
+    assert!(Clock::wall() >= wake, "the key was reconciled before its new timer expired");
     running.touch([2]);
     running.expect_reconcile(2, None).await;
 }
@@ -223,7 +223,7 @@ async fn concurrency_is_limited_and_no_key_is_lost() {
     running.touch(50..60);
     let mut seen: BTreeSet<_> = under_way.iter().map(|look| look.key).collect();
     while seen.len() < 60 {
-        under_way.pop().expect("one is under way").end(None);
+        under_way.pop().expect("no reconcile is in progress").end(None);
         let next = running.next().await;
         assert!(seen.insert(next.key), "{} was reconciled twice", next.key);
         under_way.push(next);
@@ -240,7 +240,7 @@ async fn urgent_key_overtakes_due_keys() {
         under_way.push(running.next().await);
     }
     running.touch([URGENT]);
-    under_way.pop().expect("one is under way").end(None);
+    under_way.pop().expect("no reconcile is in progress").end(None);
     let next = running.next().await;
     assert_eq!(next.key, URGENT);
     for look in under_way.into_iter().chain([next]) {
@@ -328,7 +328,7 @@ async fn stop_finishes_running_reconciles_and_starts_none() {
         for _ in 0..100 {
             tokio::task::yield_now().await;
         }
-        assert!(!running.task.is_finished(), "{} is still under way", look.key);
+        assert!(!running.task.is_finished(), "the queue stopped while key {} was being reconciled", look.key);
         running.touch([look.key, 3]);
         look.end(Some(within(0)));
     }
@@ -347,7 +347,7 @@ fn due_queue_is_fifo_with_urgent_keys_first() {
     assert_eq!(due.take(9, &HashSet::new()), ["u", "a"]);
     assert!(due.take(9, &HashSet::new()).is_empty() && due.queued.is_empty());
     due.insert("m", false);
-    assert_eq!(due.take(9, &HashSet::new()), ["m"], "it may become due again");
+    assert_eq!(due.take(9, &HashSet::new()), ["m"], "a taken key can be queued again");
 }
 
 #[test]

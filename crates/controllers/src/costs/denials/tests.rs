@@ -18,11 +18,11 @@ async fn backoff_grows_to_a_minute_and_allows_one_attempt() {
     for pause in [5, 10, 20, 40, 60, 60] {
         assert_eq!(denials.pause(), Some(Duration::from_secs(pause)));
         tokio::time::advance(Duration::from_secs(pause)).await;
-        assert_eq!(denials.pause(), None, "one is tried");
-        assert_eq!(denials.pause(), Some(ATTEMPT_TIMEOUT), "and no other meanwhile");
+        assert_eq!(denials.pause(), None, "one attempt must be allowed after the backoff");
+        assert_eq!(denials.pause(), Some(ATTEMPT_TIMEOUT), "other writes must wait for that attempt");
         denials.record_error(&missing("d"));
     }
-    let trouble = denials.error_message().expect("it is missing");
+    let trouble = denials.error_message().expect("the missing permission was not reported");
     assert!(trouble.contains("\"a\" is forbidden") && trouble.contains("cannot patch"), "{trouble}");
     // An attempt without a result is followed by another.
     tokio::time::advance(MAX_BACKOFF).await;

@@ -176,7 +176,7 @@ async fn competing_controller_pauses_replica_set_with_event() {
     assert_eq!((&stood_down[0]["type"], &stood_down[0]["regarding"]["uid"]), (&json!("Warning"), &json!("web")));
     let until = began + SignedDuration::from_mins(11);
     let note = text(&stood_down[0]["note"]);
-    let said: Timestamp = note.rsplit_once(' ').unwrap().1.parse().expect("it ends with a time");
+    let said: Timestamp = note.rsplit_once(' ').unwrap().1.parse().expect("the note must end with a timestamp");
     assert!((until.duration_since(said)).as_secs().abs() < 60, "{note}");
     let conflicts = told.iter().filter(|event| event["reason"] == "DeletionCostConflict").count();
     assert_eq!((conflicts, stage.metric("conflicts_total").as_deref()), (3, Some("3")));
@@ -240,5 +240,5 @@ async fn only_leader_exports_node_counts_by_group() {
     stage.controller.observe(true);
     stage.controller.enqueue_all();
     stage.controller.rank_if_synced();
-    assert_eq!(counts(), expected, "though nothing has changed");
+    assert_eq!(counts(), expected, "a new leader must export the counts even if the ranking is unchanged");
 }

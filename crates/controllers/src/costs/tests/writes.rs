@@ -12,7 +12,7 @@ async fn each_outdated_pod_is_patched_once() {
         keys(&["api-1", "api-2", "api-3", "web-1", "web-3", "web-4", "web-5"]),
         "a pod with a user's cost is not enqueued"
     );
-    assert!(stage.rank("n1") < stage.rank("n2") && stage.rank("n2") < stage.rank("n3"), "by the number of pods");
+    assert!(stage.rank("n1") < stage.rank("n2") && stage.rank("n2") < stage.rank("n3"), "ranks must follow pod counts");
     assert_eq!(stage.reconcile("api-2").await, (1, None));
     let expected = RecordedRequest {
         method_and_path: format!("PATCH {PODS}api-2"),
@@ -23,12 +23,12 @@ async fn each_outdated_pod_is_patched_once() {
     assert_eq!(stage.patches(), [expected]);
     stage.sync_pod("api-2");
     stage.reconcile_all(&taken).await;
-    assert_eq!(stage.patches().len(), taken.len() - 1, "one each");
+    assert_eq!(stage.patches().len(), taken.len() - 1, "expected one patch for each remaining pod");
     for (name, node) in [("web-1", "n1"), ("web-3", "n2"), ("web-4", "n3"), ("api-3", "n3")] {
         assert_eq!(stage.annotations(name), managed_cost(stage.rank(node)), "{name}");
     }
     assert_eq!(stage.annotations("web-2"), json!({COST: "77"}));
-    assert_eq!(stage.annotations("single-1"), Value::Null, "a set of one pod has nothing to choose");
+    assert_eq!(stage.annotations("single-1"), Value::Null, "the only pod of a ReplicaSet needs no cost");
     assert_eq!(stage.metric("writes_total{result=\"Ok\"}").as_deref(), Some("7"));
 
     assert_eq!(stage.rank_and_reconcile().await, keys(&[]));
@@ -50,7 +50,7 @@ async fn node_change_patches_only_its_pods() {
     assert_eq!(stage.annotations("web-2"), json!({}), "pods on a protected node have no cost");
     assert_eq!((changed.as_str(), stage.metric("changed_nodes_total").as_deref()), ("3", Some("4")));
     stage.sync_node("n2", &json!({}));
-    assert_eq!(stage.rank_and_reconcile().await, keys(&["api-2", "web-2", "web-3"]), "and back");
+    assert_eq!(stage.rank_and_reconcile().await, keys(&["api-2", "web-2", "web-3"]), "the costs must be restored");
 }
 
 #[tokio::test]
@@ -59,7 +59,7 @@ async fn pod_is_skipped_until_cache_reflects_write() {
     stage.controller.rank_if_synced();
     assert_eq!(stage.reconcile("web-1").await, (1, None));
     for _ in 0..3 {
-        assert_eq!(stage.reconcile("web-1").await, (0, Some(2)), "another patch would conflict");
+        assert_eq!(stage.reconcile("web-1").await, (0, Some(2)), "a patch from the stale cache would conflict");
     }
     stage.sync_pod("web-1");
     assert_eq!(stage.reconcile("web-1").await, (0, None));
@@ -71,8 +71,8 @@ async fn write_conflict_leads_to_new_decision() {
     stage.controller.rank_if_synced();
     for (name, theirs, decided) in [("web-1", json!({COST: "5"}), 0), ("web-2", json!({"note": "x"}), 1)] {
         stage.stored.lock().write(name, &json!({"metadata": {"annotations": theirs}}));
-        assert_eq!(stage.reconcile(name).await, (1, Some(2)), "{name}: a conflict");
-        assert_eq!(stage.annotations(name), theirs, "{name}: nothing was written");
+        assert_eq!(stage.reconcile(name).await, (1, Some(2)), "{name}: a conflict must requeue the pod");
+        assert_eq!(stage.annotations(name), theirs, "{name}: the conflicting patch must change nothing");
         stage.sync_pod(name);
         assert_eq!(stage.reconcile(name).await, (decided, None), "{name}");
     }
@@ -159,7 +159,7 @@ async fn missing_permission_backs_off_all_pods_with_one_event() {
             assert_eq!(wake, Some(next), "{key}");
             patches += count;
         }
-        assert_eq!(patches, 1, "of {} pods, after {seconds} s", taken.len());
+        assert_eq!(patches, 1, "expected one attempt for all {} pods after {seconds} s", taken.len());
         stage.controller.rank_if_synced();
     }
     assert_eq!(stage.metric("writes_total{result=\"Forbidden\"}").as_deref(), Some("4"));
@@ -186,7 +186,7 @@ async fn ranking_is_debounced_for_every_wakeup() {
     assert_eq!(began.elapsed(), DEBOUNCE, "changes are batched");
     assert_eq!(stage.controller.take(), keys(&RANKED));
     for _ in 0..50 {
-        assert_eq!(stage.controller.take(), keys(&[]), "as after a write");
+        assert_eq!(stage.controller.take(), keys(&[]), "a wakeup after a write must not rank again");
     }
     assert_eq!((passes("Ranked").as_deref(), passes("Unchanged")), (Some("1"), None));
     // Completed writes cancel `changed()`. That must neither lose nor delay the pending change.
@@ -197,7 +197,7 @@ async fn ranking_is_debounced_for_every_wakeup() {
     stage.sync_node("n2", &json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}));
     for _ in 0..4 {
         tokio::select! {
-            () = stage.controller.changed() => panic!("too soon, after {:?}", began.elapsed()),
+            () = stage.controller.changed() => panic!("woke before the debounce ended, after {:?}", began.elapsed()),
             () = tokio::time::sleep(DEBOUNCE / 5) => {}
         }
         assert_eq!(stage.controller.take(), keys(&[]));
@@ -224,7 +224,7 @@ async fn raising_a_cost_has_priority_over_lowering() {
     stage.reconcile_all(&taken).await;
     stage.sync_node("n1", &json!({}));
     assert!(stage.controller.rank_if_synced().is_superset(&keys(&["api-1", "web-1"])));
-    assert_eq!(urgent().iter().filter(|name| ["api-1", "web-1"].contains(name)).count(), 0, "it is ranked again");
+    assert_eq!(urgent().iter().filter(|name| ["api-1", "web-1"].contains(name)).count(), 0, "lowering is not urgent");
 }
 
 #[tokio::test]
@@ -244,7 +244,7 @@ async fn removed_cost_is_restored_twice_then_yielded() {
     for _ in 0..3 {
         stage.reconcile("web-1").await;
     }
-    assert_eq!(stage.metric("conflicts_total").as_deref(), Some("0"), "it was not written");
+    assert_eq!(stage.metric("conflicts_total").as_deref(), Some("0"), "a failed patch must not be counted");
     stage.stored.lock().patch_error = None;
     assert_eq!(stage.reconcile("web-1").await, (1, None));
     assert_eq!(stage.annotations("web-1"), json!({MANAGED: json!({COST: null}).to_string()}));
@@ -291,7 +291,7 @@ async fn watch_failure_stops_writes_and_recovery_resyncs() {
     assert_eq!(stage.reconcile("web-1").await, (0, None));
     assert_eq!(stage.rank_and_reconcile().await, keys(&[]));
     health.mark_absent();
-    assert_eq!(stage.rank_and_reconcile().await, keys(&RANKED), "though nothing has changed since");
+    assert_eq!(stage.rank_and_reconcile().await, keys(&RANKED), "all pods must be patched when the watch recovers");
 }
 
 #[tokio::test]
@@ -328,7 +328,7 @@ async fn new_leader_resyncs_and_former_leader_stops() {
     let count = || costs.read(|cluster| cluster.ranking().order().count());
     until("the follower ranks nodes", &|| count() == 3).await;
     see_node("n4", &json!({}));
-    until("it ranks another one", &|| count() == 4).await;
+    until("the follower ranks the new node", &|| count() == 4).await;
     let told = {
         let stored = stored.lock();
         (stored.patches.len(), stored.events.len())
@@ -337,7 +337,7 @@ async fn new_leader_resyncs_and_former_leader_stops() {
     assert!(!metrics.encode().unwrap().contains("deletion_cost_nodes{"));
 
     leadership.win();
-    until("all pods have their value", &|| stored.lock().patches.len() == 8).await;
+    until("all pods have a deletion cost", &|| stored.lock().patches.len() == 8).await;
     leadership.lose();
     until("the node counts are cleared", &|| !metrics.encode().unwrap().contains("deletion_cost_nodes{")).await;
     // The cache has not seen the patches yet. Sync it so that later patches use the current pods.
@@ -350,7 +350,7 @@ async fn new_leader_resyncs_and_former_leader_stops() {
     until("n2 has no rank", &|| count() == 3).await;
     assert_eq!(stored.lock().patches.len(), 8);
     leadership.win();
-    until("its pods lose their values", &|| stored.lock().patches.len() == 11).await;
+    until("the costs of n2's pods are removed", &|| stored.lock().patches.len() == 11).await;
     until("the node counts are exported", &|| metrics.encode().unwrap().contains("deletion_cost_nodes{")).await;
     stop.cancel();
     tokio::time::timeout(TIMEOUT, running).await.expect("the controller did not stop").unwrap();
@@ -378,5 +378,5 @@ async fn writes_are_rate_limited_and_decided_after_waiting() {
     let (looked, ()) = tokio::join!(stage.reconcile("web-3"), async { stage.annotate("web-3", &json!({COST: "5"})) });
     assert_eq!(looked, (0, None), "a user set the cost during the wait");
     assert_eq!(stage.reconcile("web-4").await, (1, None));
-    assert!(started.elapsed() >= Duration::from_millis(1900), "{:?} for two", started.elapsed());
+    assert!(started.elapsed() >= Duration::from_millis(1900), "two rate-limit waits took only {:?}", started.elapsed());
 }

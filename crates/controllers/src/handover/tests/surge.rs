@@ -36,7 +36,7 @@ impl Stored {
     /// Applies a merge patch, increments the resource version and returns the object.
     fn write(&self, path: &str, merge: &Value) -> Value {
         let mut all = self.0.lock();
-        let object = all.get_mut(path).expect("it is there");
+        let object = all.get_mut(path).expect("the mock API server has no object at this path");
         json_patch::merge(object, merge);
         let version: u64 = object["metadata"]["resourceVersion"].as_str().unwrap().parse().unwrap();
         object["metadata"]["resourceVersion"] = json!((version + 1).to_string());
@@ -149,7 +149,7 @@ async fn drained(on_request: impl Fn(&Stored, &Index, &RecordedRequest) + Send +
             "controller": true}]}});
     let seen = stage.controller.shared.index.clone();
     IndexSink(seen.clone()).apply(project::replica_set(&serde_json::from_value::<ReplicaSetSubset>(set).unwrap()));
-    shared.set(seen).ok().expect("once");
+    shared.set(seen).ok().expect("the index was already set");
     (stage, stored)
 }
 
@@ -220,7 +220,7 @@ async fn rejected_surge_is_reported_in_hold_and_one_event() {
     let look = async || {
         stored.sync_cache(&stage.controller.shared.index);
         let before = Clock::wall();
-        let wake = stage.controller.reconcile(&key()).await.expect("the workload is requeued");
+        let wake = stage.controller.reconcile(&key()).await.expect("the workload was not requeued");
         (wake.duration_since(before).as_secs_f64().round() as i64, stored.get(HOLD)["status"]["message"].clone())
     };
     let (again, message) = look().await;
@@ -266,8 +266,8 @@ async fn live_pods_are_discarded_if_deployment_changed() {
     stored.write(DEPLOYMENT, &replica_status(4));
     stored.sync_cache(&stage.controller.shared.index);
     let before = Clock::wall();
-    let wake = stage.controller.reconcile(&key()).await.expect("the workload is requeued");
-    assert!(wake.duration_since(before) <= RETRY + SignedDuration::from_secs(1), "soon");
+    let wake = stage.controller.reconcile(&key()).await.expect("the workload was not requeued");
+    assert!(wake.duration_since(before) <= RETRY + SignedDuration::from_secs(1), "the requeue is later than RETRY");
     let asked = take_requests(&stage);
     assert!(asked.contains(&format!("GET {PODS}")), "{asked:#?}");
     assert!(!asked.contains(&patched(DEPLOYMENT)), "the stale pod list is not used: {asked:#?}");
