@@ -7,12 +7,12 @@ use crate::ids::{Id, NodeId};
 pub(crate) struct NodeSet(Vec<u64>);
 
 impl NodeSet {
-    /// Creates an empty set for a cluster with `nodes` nodes.
+    /// Creates an empty set for a cluster with `node_count` nodes.
     pub(crate) fn none(nodes: usize) -> Self {
         Self(vec![0; nodes.div_ceil(64)])
     }
 
-    /// Creates the set of all `nodes` nodes.
+    /// Creates the set of all `node_count` nodes.
     pub(crate) fn all(nodes: usize) -> Self {
         let mut words = vec![u64::MAX; nodes.div_ceil(64)];
         if let (Some(last), rest @ 1..) = (words.last_mut(), nodes % 64) {

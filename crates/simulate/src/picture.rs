@@ -1,4 +1,4 @@
-//! The pods and resources of each node, for drawing a plan.
+//! Builds a *picture* of a cluster: each node with its pods and their CPU and memory, which is used to draw a plan.
 
 use crate::cluster::{Cluster, Resource};
 use crate::ids::PodId;
@@ -11,9 +11,9 @@ pub struct NodePicture {
     pub pool: Option<String>,
     pub zone: Option<String>,
     pub instance_type: Option<String>,
-    /// The resources that are available to pods.
+    /// The CPU and memory available to pods. Excludes what a plan reserves for DaemonSet pods that do not run yet.
     pub allocatable: Amounts,
-    /// Largest first.
+    /// The node's pods, sorted by CPU request and then by memory request, largest first.
     pub pods: Vec<PodPicture>,
 }
 
@@ -24,7 +24,8 @@ pub struct PodPicture {
     pub name: String,
     /// The pod's resource requests.
     pub requests: Amounts,
-    /// The pod is not rescheduled when its node is removed, such as a DaemonSet or static pod.
+    /// Whether the pod is deleted with its node instead of being rescheduled. This is true for DaemonSet pods, static
+    /// pods, and terminating pods that do not belong to a StatefulSet.
     pub is_node_bound: bool,
 }
 
@@ -38,7 +39,7 @@ pub struct Amounts {
 }
 
 impl Cluster {
-    /// Returns all nodes with their pods, sorted by name.
+    /// Returns all nodes with their pods, sorted by node name. NodeClaims that have no Node yet are omitted.
     pub fn picture(&self) -> Vec<NodePicture> {
         let amounts = |of: &dyn Fn(Resource) -> i64| Amounts {
             cpu: Quantity::from_milli(of(Resource(0))),

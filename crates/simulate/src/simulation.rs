@@ -3,6 +3,9 @@
 //! Pods are placed as in Karpenter's simulation (`pkg/controllers/provisioning/scheduling/scheduler.go`): largest first, each
 //! on the first node that accepts it, or otherwise on a new node. A placement must also be valid for kube-scheduler. Each
 //! simulation modifies one shared set of arrays and then undoes its changes.
+//!
+//! A *command* is a set of nodes to remove, plus at most one replacement node. Committing a command keeps its changes
+//! for later simulations.
 
 mod claims;
 mod explain;

@@ -40,7 +40,7 @@ pub(crate) struct Scene {
     pub(crate) types: Vec<InstanceType>,
 }
 
-/// Recursively merges `over` into `base`.
+/// Recursively merges `overrides` into `base`.
 pub(crate) fn merge(base: &mut Value, over: &Value) {
     match (base, over) {
         (Value::Object(base), Value::Object(over)) => {
@@ -65,7 +65,7 @@ impl Scene {
         self
     }
 
-    /// Merges `over` into the last object with this name.
+    /// Merges `overrides` into the last object with this name.
     pub(crate) fn change(mut self, name: &str, over: &Value) -> Self {
         merge(self.objects.iter_mut().rfind(|object| object["metadata"]["name"] == name).unwrap(), over);
         self
@@ -145,7 +145,7 @@ impl Scene {
         })
     }
 
-    /// Adds a DaemonSet, and merges `over` into its pod spec.
+    /// Adds a DaemonSet, and merges `overrides` into its pod spec.
     pub(crate) fn daemon_set(self, name: &str, cpu: &str, over: &Value) -> Self {
         let mut spec = json!({"containers": [{"name": "main", "resources": {"requests": {"cpu": cpu}}}]});
         merge(&mut spec, over);

@@ -322,8 +322,8 @@ impl Builder {
         let value = self.names.text(pod.do_not_disrupt);
         let annotation = DoNotDisrupt::parse(value, pod.started, now);
         let is_kept = !pod.is_terminating && annotation.is_active();
-        // Other pods are never evicted, so PodDisruptionBudgets do not apply to them
-        // (`pkg/utils/pod/scheduling.go`, `IsEvictable`).
+        // Karpenter does not evict terminating pods, static pods or pods that tolerate the disruption taint, so
+        // PodDisruptionBudgets do not apply to them (`pkg/utils/pod/scheduling.go`, `IsEvictable`).
         let is_evicted =
             !pod.is_terminating && pod.kind != Kind::Static && !disrupted.is_tolerated(&self.names, &shape.tolerations);
         let blocking =

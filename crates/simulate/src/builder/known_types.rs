@@ -53,8 +53,8 @@ impl Builder {
                 }
                 let value = shown.and_then(|shown| shown.label(key)?.values.first().cloned());
                 let value = value.or_else(|| provider_labels::derive_value(key, &one.name, &one.capacity));
-                // A label that a node lacks is known to be absent from its type. A configured list cannot express most
-                // labels, so there the value is unknown.
+                // Without a configured list, a label that has no value here is recorded as absent from the type. A
+                // configured list cannot express most labels, so with one the label's value remains unknown.
                 if value.is_some() || !are_given {
                     one.requirements.push(Requirement::one_of(key, value));
                 }

@@ -50,7 +50,7 @@ fn family(name: &str) -> Option<&str> {
     name.split_once('.').filter(|(_, size)| !size.starts_with("metal")).map(|(family, _)| family)
 }
 
-/// Estimates a type that is `ratio` times as large as the reference type `model`. Assumes no devices.
+/// Estimates a type that is `ratio` times as large as the type `reference`. Assumes no devices.
 fn estimate(name: &str, reported: &ReportedType, model: &InstanceType, ratio: f64) -> Option<InstanceType> {
     let room = model.allocatable.as_ref()?;
     let times = |amount: Quantity, factor: f64| Quantity::from_milli((amount.milli() as f64 * factor) as i64);

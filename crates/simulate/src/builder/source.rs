@@ -24,8 +24,8 @@ impl NodeSource {
         self.has_node_object && node::is_initialized(&self.node, self.is_managed(knows_claims))
     }
 
-    /// Returns whether the node was launched as a command's replacement. As in the plan, it accepts pods regardless of
-    /// `consolidateAfter`, and is tried after all other nodes.
+    /// Returns whether Belay launched the node to replace nodes that it consolidates. As in the plan, the node accepts
+    /// pods regardless of `consolidateAfter`, and is tried after all other nodes.
     pub(super) fn is_replacement(&self) -> bool {
         self.node.metadata.label(belay_core::labels::REPLACEMENT).is_some()
     }

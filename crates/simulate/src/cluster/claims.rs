@@ -319,7 +319,7 @@ impl Devices {
         })
     }
 
-    /// Formats the allocator's refusal as a message.
+    /// Formats an allocation error as a message, prefixed with the name of the claim that failed.
     pub(crate) fn explain(
         &self,
         names: &Names,

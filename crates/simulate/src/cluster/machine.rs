@@ -1,4 +1,5 @@
-//! Predicts the devices of a new node.
+//! Predicts the devices of a new node. A [`Machine`] is that set of devices. It is copied from an existing node (the
+//! reference node) or taken from a configured instance type.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 

@@ -1,4 +1,4 @@
-//! The scheduling-relevant fields of a pod. The pods of a workload share one shape, which is evaluated once.
+//! A pod's *shape* is its scheduling-relevant fields. The pods of a workload share one shape, which is evaluated once.
 
 use belay_core::labels::HOSTNAME;
 
@@ -220,7 +220,7 @@ fn ports(names: &mut Names, spec: &PodSpec) -> Box<[HostPort]> {
         .collect()
 }
 
-/// Merges `matchLabelKeys` (`same`) and `mismatchLabelKeys` (`other`) into a selector, using the pod's label values.
+/// Merges `matchLabelKeys` and `mismatchLabelKeys` into a selector, using the pod's label values.
 fn selector(
     names: &mut Names,
     selector: Option<&objects::LabelSelector>,

@@ -1,7 +1,8 @@
 //! Inter-pod scheduling rules: topology spread, affinity and anti-affinity.
 //!
 //! Every rule reduces to a count of pods for each value of a node label. Rules that count the same pods by the same label
-//! share one [`Group`], so a workload needs one count regardless of its number of pods.
+//! share one [`Group`], so a workload needs one count regardless of its number of pods. A *domain* is the set of nodes
+//! that have the same value for that label, such as a zone.
 
 use std::collections::HashMap;
 use std::hash::Hash;

@@ -49,7 +49,7 @@ impl FreeResources {
         self.is_exact[block] = false;
     }
 
-    /// Returns the first node in the bit set `open` that fits the requests and satisfies `is_good`.
+    /// Returns the first node in the bit set `open` that fits the requests and for which `accepts` returns true.
     pub(super) fn first_fit(
         &mut self,
         open: &[u64],

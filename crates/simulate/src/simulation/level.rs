@@ -62,7 +62,7 @@ impl Constraints<'_> {
 }
 
 impl<'a> Constraints<'a> {
-    /// Returns a shape's constraints, including its preferences if `respects` is set.
+    /// Returns a shape's constraints, including its preferences if `respects_preferences` is set.
     fn new(cluster: &'a Cluster, shape: u32, respects: bool) -> Self {
         let (rules, shape) = (&cluster.topology.rules[shape as usize], &*cluster.shapes[shape as usize]);
         let soft_terms = |groups: &'a [u32]| if respects { groups } else { &[] };

@@ -1,4 +1,4 @@
-//! Places pods on the single new node that a command can add.
+//! Places pods on the single replacement node that a command (a set of nodes to remove) can launch.
 
 use belay_core::labels::ZONE;
 

@@ -30,7 +30,7 @@ impl Simulator<'_> {
         self.free.take(node, &self.cluster.shapes[shape as usize].requests, times);
     }
 
-    /// Adds `more` to the counts of a pod's topology groups for a node.
+    /// Adds `delta` to the counts of a pod's topology groups for a node.
     pub(super) fn count(&mut self, pod: PodId, node: NodeId, more: i32) {
         let topology = &self.cluster.topology;
         let of = &self.cluster.pods[pod];

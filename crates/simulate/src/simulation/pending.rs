@@ -165,7 +165,7 @@ impl<'a> Scheduler<'a> {
         Some(Placement::NewNode(number))
     }
 
-    /// Runs `what` with Karpenter's rules, under which topology spread also counts domains that have no nodes yet.
+    /// Runs `action` with Karpenter's rules, under which topology spread also counts domains that have no nodes yet.
     pub(super) fn as_autoscaler<T>(&mut self, what: impl FnOnce(&mut Self) -> T) -> T {
         self.simulator.uses_karpenter_rules = true;
         let result = what(self);
@@ -232,7 +232,7 @@ impl<'a> Scheduler<'a> {
         Some((self.new_nodes.len(), node))
     }
 
-    /// Calls `what` with a pool's next node, which has only its DaemonSet and static pods.
+    /// Calls `action` with a pool's next node, which has only its DaemonSet and static pods.
     pub(super) fn with_next_node<T>(
         &mut self,
         template: u32,

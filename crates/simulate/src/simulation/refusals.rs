@@ -99,7 +99,7 @@ impl Simulator<'_> {
         refusals
     }
 
-    /// Returns all nodes except those in `asked` that lack the pod's devices.
+    /// Returns all nodes except the `candidates` that lack the pod's devices.
     fn with_devices(&mut self, pod: PodId, asked: &NodeSet) -> NodeSet {
         let (cluster, mut open) = (self.cluster, self.cluster.selection.all());
         let Some(claims) = self.claims_of(pod) else { return open };
