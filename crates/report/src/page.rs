@@ -200,7 +200,7 @@ fn columns(text: &str) -> usize {
     text.chars().count()
 }
 
-/// Wraps text between words into lines of at most `room` columns. A longer word gets its own line.
+/// Wraps text between words into lines of at most `max_width` columns. A longer word gets its own line.
 fn wrap(text: &str, room: Option<usize>) -> Vec<String> {
     let Some(room) = room.filter(|room| columns(text) > *room) else { return vec![text.to_owned()] };
     let mut lines = Vec::new();

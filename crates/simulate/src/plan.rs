@@ -1,8 +1,9 @@
 //! Finds the nodes that can be removed now, and explains what blocks the others.
 //!
-//! Candidates are grouped into lanes. Each lane is searched for sets of nodes that can be removed together, and the
-//! best set becomes the plan's command. Lanes take turns, so that one lane cannot use up the time of the others. The
-//! caller decides before each set whether there is time for it.
+//! A candidate is a node that is eligible for removal, and a lane is a group of candidates that are searched together.
+//! Each lane is searched for sets of nodes that can be removed together. The best set, with at most one replacement
+//! node, becomes the plan's command. Lanes take turns, so that one lane cannot use up the time of the others. The
+//! caller decides before each set whether there is time to simulate it.
 
 mod balanced;
 mod budget;
@@ -96,7 +97,7 @@ pub fn plan(cluster: &Cluster, options: &PlanOptions, has_time: &mut dyn FnMut()
     let mut simulator = Simulator::new(cluster);
     simulator.set_limits(options.placement_limits());
     search(&context, &mut lanes, &mut simulator, has_time);
-    // The next plan starts with the first lane that had the fewest sets, so that successive plans reach every lane.
+    // The next plan starts with the unfinished lane that simulated the fewest sets, so that plans reach every lane.
     let open = lanes.iter().filter(|lane| !lane.is_finished());
     let next_lane = open.min_by_key(|lane| lane.sets).map(|lane| lane.name.clone());
     lanes.sort_by_key(|lane| lane.place);

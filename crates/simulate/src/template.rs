@@ -1,4 +1,5 @@
-//! Predicts a pool's new node: its labels, taints, DaemonSet and static pods, devices and free capacity.
+//! Predicts a pool's new node: its labels, taints, DaemonSet and static pods, devices and free capacity. The prediction
+//! is called a node template. It is usually based on a reference node, which is an existing node of the pool.
 
 mod describe;
 mod differences;

@@ -49,7 +49,7 @@ pub(super) struct Node<'a> {
     pub(super) after: Option<Bar<'a>>,
 }
 
-/// Applies the commands to `stage` in order, and describes each.
+/// Applies the commands to `node_states` in order, and describes each.
 pub(super) fn steps<'a>(commands: &[&'a CommandReport], stage: &mut NodeStates<'a>) -> Vec<Step<'a>> {
     let mut drawn = 0;
     let step = |(number, &command): (usize, &&'a CommandReport)| {

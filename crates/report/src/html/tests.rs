@@ -77,7 +77,7 @@ fn diagnosis_comes_first_if_no_node_can_be_removed() {
     let place = |text: &str| page.find(text).unwrap();
     assert!(place("<h1>No nodes can be removed now</h1>") < place("id=\"diagnosis\""));
     assert!(place("id=\"diagnosis\"") < place("id=\"nodes\""));
-    assert!(!page.contains("→"), "nothing changes");
+    assert!(!page.contains("→"), "a plan without commands must show no change in utilization");
 }
 
 #[test]

@@ -44,7 +44,7 @@ pub(super) fn number(count: usize) -> String {
     text
 }
 
-/// Lists the first `most` names and counts the rest.
+/// Lists the first `max` names and counts the rest.
 pub(super) fn abbreviated_list(names: &[String], most: usize, what: &str) -> String {
     match names.len().saturating_sub(most) {
         0 => names.join(", "),

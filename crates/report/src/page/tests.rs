@@ -22,7 +22,7 @@ fn without_a_terminal_each_row_is_one_line() {
         "  WHO            POD    BECAUSE\n  Karpenter      Stays  {LONG}\n  kubectl drain  Waits  short\n  deletion       Goes\n"
     );
     assert_eq!(table(None, false, &rows()), expected);
-    assert_eq!(table(Some(200), false, &rows()), expected, "as on a terminal that is wide enough");
+    assert_eq!(table(Some(200), false, &rows()), expected, "a wide terminal must get the same output");
 }
 
 #[test]

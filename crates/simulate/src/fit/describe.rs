@@ -19,7 +19,7 @@ use crate::unread::{self, QueryKind};
 struct NamedNode<'a> {
     node: &'a NewNode,
     pool: &'a str,
-    /// The cheapest instance type. The report lists the devices of this type.
+    /// The cheapest instance type, as an entry of `NewNode::types`. The report lists the devices of this type.
     kind: Option<(u32, u32)>,
     told: FreshNode,
 }

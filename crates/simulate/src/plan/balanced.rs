@@ -7,7 +7,8 @@ use super::{Candidate, PlanContext};
 use crate::cluster::{Cluster, Node, Policy};
 use crate::ids::PoolId;
 
-/// The minimum ratio of the saved share of a pool's cost to the disrupted share of its pods (`BalancedK` is 2).
+/// The minimum ratio of the share of a pool's cost that is saved to the share of its disruption cost that is incurred.
+/// Karpenter defines it as `1 / BalancedK`, where `BalancedK` is 2.
 const THRESHOLD: f64 = 0.5;
 
 /// The hourly price and the disruption cost of all nodes in a pool.

@@ -150,8 +150,9 @@ impl RemainingBudget {
     }
 }
 
-/// Returns the strictest active budget of a NodePool, or `None` if no budget is active. A NodePool in Execute mode
-/// (`is_ours`) always has a limit.
+/// Returns the limit set by the strictest active budget of a NodePool, or `None` if no budget is active. A NodePool in
+/// Execute mode always has a limit: the budget that disables Karpenter's consolidation is ignored, and `DEFAULT`
+/// applies if no other budget is active.
 fn node_pool_limit(
     cluster: &Cluster,
     reason: &str,

@@ -1,4 +1,5 @@
-//! Planning for Execute mode: chooses the next command, and checks that a running command is still valid.
+//! Planning for Execute mode, in which Belay removes nodes itself. Chooses the next command (nodes to remove, plus at
+//! most one replacement node), and checks that a running command is still valid.
 
 use super::candidates::{self, Candidates};
 use super::command::{Command, Refusal};
@@ -57,7 +58,8 @@ impl ValidationFailure {
 
 /// Returns the best executable command that removes only nodes of `pools` and satisfies `is_wanted`.
 ///
-/// There can be two searches. `has_time` receives whether this is the last one, so that the first can leave time for it.
+/// If the first search finds only commands that cannot be used, a second search looks for commands without a
+/// replacement. `has_time` receives `true` during the second search, so that the caller can reserve time for it.
 pub fn choose_command(
     cluster: &Cluster,
     options: &PlanOptions,

@@ -125,7 +125,7 @@ impl Lane {
     }
 
     fn record_refusal(&mut self, set: Vec<usize>, refusal: Refusal) {
-        // Record every single-node failure, even if no pod caused it.
+        // Record each failure of a single node that no pod caused, because such failures compare equal across nodes.
         if set.len() == 1 && !matches!(refusal, Refusal::Pod(_)) {
             return self.refused.push((set, refusal));
         }

@@ -1,4 +1,4 @@
-//! Computes when a plan can change without any object changing.
+//! Computes when a plan must be recomputed because time has passed, even if no Kubernetes object changes.
 
 use belay_core::duration;
 use jiff::Timestamp;

@@ -1,8 +1,10 @@
-//! Generates the sets of a lane's candidates to simulate. The sequence is finite and deterministic.
+//! Decides which sets of nodes to simulate removing, and in which order, for one lane (a group of candidate nodes that
+//! are searched together). The sequence of sets is finite and deterministic.
 //!
-//! The search starts with what Karpenter tries: a binary search for the longest removable prefix of its candidate order
-//! (`multinodeconsolidation.go`), and single nodes. One blocked node in the prefix hides all larger sets, so the
-//! search continues:
+//! The search starts with what Karpenter tries (`multinodeconsolidation.go`): it sorts the candidates by savings ratio,
+//! finds the longest removable prefix of that list by binary search, and then tries single nodes. If one node early in
+//! the list cannot be removed, every prefix that includes it fails, although the nodes after it may be removable. So
+//! the search continues with the prefixes of each pool, and then:
 //! - In a small lane, it tries every set that could beat the best command so far.
 //! - Otherwise it sorts the candidates by savings ratio, by price and by disruption cost. For each order, it shrinks
 //!   the largest set that the budgets allow by dropping nodes whose pods do not fit. It also grows sets while all pods
@@ -18,7 +20,8 @@ use crate::ids::{NodeId, PoolId};
 /// Lanes with up to this many candidates are searched exhaustively, which takes about 1,000 sets.
 const MAX_EXHAUSTIVE_CANDIDATES: usize = 10;
 
-/// Karpenter's largest prefix: the first candidate and 100 more.
+/// The number of nodes in the longest prefix that Karpenter tries. Its binary search caps the index of the last node
+/// at 100, and indices start at 0.
 const LARGEST_PREFIX: usize = 101;
 
 /// The number of candidates in each order from which a set is grown.
@@ -31,7 +34,8 @@ const MAX_FAILURES_IN_A_ROW: usize = 32;
 /// simulation is slower and a single node matters less.
 const LARGE_LANE_STEP: usize = 500;
 
-/// After a failure, a shrinking set drops one extra node for every this many nodes.
+/// After a failure, a shrinking set drops the node whose pod did not fit, or otherwise its last node. It also drops its
+/// last `len / SHRINK_DIVISOR` nodes, so that a large set needs fewer simulations.
 const SHRINK_DIVISOR: usize = 64;
 
 /// The result of simulating a set.
@@ -41,7 +45,7 @@ pub(crate) enum SetResult {
     Valid,
     /// All pods fit, but the removal is not worthwhile.
     NotWorthIt,
-    /// A pod from this node does not fit anywhere.
+    /// A pod cannot be rescheduled. The value is the node that the pod runs on, or `None` if the pod is not bound.
     Stuck(Option<NodeId>),
 }
 
@@ -82,7 +86,7 @@ struct Growing {
     step: usize,
     /// The candidates added in the current attempt.
     tried: Vec<usize>,
-    /// The number of failures since the set last grew. The search stops when it reaches `patience`.
+    /// The number of failures since the set last grew. The set stops growing when this reaches `max_failures`.
     failures: usize,
     patience: usize,
 }

@@ -127,7 +127,7 @@ fn command_never_exceeds_disruption_budget() {
         for search in [Search::Full, Search::Prefixes] {
             let plan = scene.plan(&PlanOptions { search, ..PlanOptions::default() });
             assert_eq!(nodes(&plan).len(), budget, "{candidates} candidates: {plan:?}");
-            assert!(!plan.exhausted, "the budget limited the search");
+            assert!(!plan.exhausted, "a search that the budget limited must not be reported as exhausted");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Compares a pool's existing nodes with its reference node.
+//! Compares a pool's existing nodes with its reference node, on which the prediction of a new node is based.
 
 use std::collections::{BTreeMap, BTreeSet};
 

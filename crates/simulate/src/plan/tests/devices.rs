@@ -7,7 +7,7 @@ use crate::reason::Reason;
 use crate::testing::Scene;
 use crate::testing::devices::{gpus, own, request, selecting, shared, spec};
 
-/// Node `a` has a pod that uses its only GPU. Node `b` cannot be removed and has `of_b` GPUs.
+/// Node `a` has a pod that uses its only GPU. Node `b` cannot be removed and has `gpus_on_b` GPUs.
 fn scene(of_b: usize) -> Scene {
     let kept = json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}});
     let scene = Scene::with_classes().pool("gpu", &json!({})).node("a", "gpu", &json!({})).gpus("a", 1);

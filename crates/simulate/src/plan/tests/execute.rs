@@ -61,7 +61,7 @@ fn execute_budget_is_ignored_but_freeze_applies() {
         assert_eq!(refused.iter().any(|pool| pool.message.ends_with(line)), is_refused, "{entries}");
     }
     let unnamed = with_execute_budget(three_nodes()).plan(&PlanOptions::default());
-    assert_eq!(lane(&unnamed, "Cluster").result, LaneResult::NoBudget, "the budget applies to an unlisted pool");
+    assert_eq!(lane(&unnamed, "Cluster").result, LaneResult::NoBudget, "the budget must apply to an unlisted pool");
 }
 
 #[test]

@@ -30,13 +30,17 @@ fn group_node_is_deleted_if_kube_scheduler_can_place_its_pods() {
     let leaving =
         || group(&none, &none).group_node("x", "gpu", &tainted("ToBeDeletedByClusterAutoscaler", "NoSchedule"));
     let table = [
-        ("spread over nodes", group(&none, &spread("kubernetes.io/hostname")), true),
-        ("a zone that only Karpenter has", group(&none, &spread("topology.kubernetes.io/zone")), true),
-        ("a soft taint", group(&tainted("DeletionCandidateOfClusterAutoscaler", "PreferNoSchedule"), &none), true),
-        ("a pod that waits for Karpenter", group(&none, &none).pod("big-1", "", "6", &pending()), true),
-        ("a cheaper Karpenter instance type", group(&none, &none).offer("m2", 2, 0.01, &["a"]), true),
-        ("a drained pod that fits nowhere", leaving().pod("big-1", "x", "4", &none), true),
-        ("a drained pod that needs the capacity", leaving().pod("big-1", "x", "3", &none), false),
+        ("the pods are spread over nodes", group(&none, &spread("kubernetes.io/hostname")), true),
+        ("only Karpenter can use the second zone", group(&none, &spread("topology.kubernetes.io/zone")), true),
+        (
+            "the nodes have a PreferNoSchedule taint",
+            group(&tainted("DeletionCandidateOfClusterAutoscaler", "PreferNoSchedule"), &none),
+            true,
+        ),
+        ("a pending pod needs a Karpenter node", group(&none, &none).pod("big-1", "", "6", &pending()), true),
+        ("Karpenter has a cheaper instance type", group(&none, &none).offer("m2", 2, 0.01, &["a"]), true),
+        ("a pod on a draining node fits nowhere", leaving().pod("big-1", "x", "4", &none), true),
+        ("a pod on a draining node needs the capacity", leaving().pod("big-1", "x", "3", &none), false),
     ];
     for (what, scene, goes) in table {
         let command = scene.plan(&PlanOptions::default()).command.map(|one| (one.decision, one.nodes.join(" ")));
