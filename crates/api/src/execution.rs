@@ -1,4 +1,5 @@
-//! The parts of the ConsolidationPlan status that describe `Execute` mode.
+//! The parts of the ConsolidationPlan status that describe `Execute` mode, in which Belay executes one command at a
+//! time. A command is a set of nodes to remove plus at most one replacement node.
 
 use belay_decide::consolidation::{self as decided, Reason, Source, Step};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;

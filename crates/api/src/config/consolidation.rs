@@ -24,7 +24,7 @@ pub struct Consolidation {
     /// Minimum time between two of the controller's plans.
     #[serde(deserialize_with = "duration")]
     pub interval: Duration,
-    /// How nodes are grouped into lanes.
+    /// How nodes are grouped into lanes, which are sets of nodes that the planner searches separately.
     pub coverage: CoverageConfig,
     /// Which pools and zones can provide a replacement node.
     pub isolation: IsolationConfig,

@@ -1,4 +1,4 @@
-//! Handover settings: the default policy and the limits of a surge.
+//! Handover settings: the default policy and the limits of a surge (the replicas that a Scale handover adds).
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Writes for consolidation commands, used by the controller and by `belay cleanup`.
+//! Writes for consolidation commands, used by the controller and by `belay cleanup`. A command is a set of nodes to
+//! remove plus at most one replacement node.
 
 #[cfg(test)]
 mod tests;
@@ -30,7 +31,8 @@ pub fn target(action: &Action) -> (&'static str, &str) {
 
 /// Performs actions in order with `write`, and stops at the first failure.
 ///
-/// If an undo action is rejected, the following undo actions still run, but the record is not written.
+/// If the API server rejects an undo action, the following undo actions still run. The `Record` action does not, so the
+/// command remains in the ConsolidationPlan status.
 pub async fn perform_in_order<'a, F: Future<Output = Result<(), ApplyError>>>(
     actions: &'a [Action],
     mut write: impl FnMut(&'a Action) -> F,

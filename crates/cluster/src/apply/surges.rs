@@ -1,4 +1,7 @@
-//! Writes for surges: the field that controls a workload's replica count, and the surge record.
+//! Writes for surges, which are the replicas that a Scale handover adds.
+//!
+//! A surge raises one field of a scaler: the workload's replica count, or the minimum of its autoscaler. The surge
+//! record, an annotation on the scaler, lets Belay undo the change.
 
 use belay_decide::view::surge::{self, RaisedField, SURGE_LABEL};
 use belay_decide::view::{GroupKind, ObjectRef, ScalerKind};

@@ -126,7 +126,7 @@ fn pod_patch_has_preconditions_and_only_changed_maps() {
         json!({ "metadata": meta })
     };
     let table = [
-        ("nothing", changes([]), with(json!({}))),
+        ("no changes", changes([]), with(json!({}))),
         (
             "annotations alone",
             changes([(Key::annotation("a.example/x"), Some("1")), (Key::annotation("gone"), None)]),
@@ -134,7 +134,7 @@ fn pod_patch_has_preconditions_and_only_changed_maps() {
         ),
         ("labels alone", changes([(Key::label("l"), None)]), with(json!({"labels": {"l": null}}))),
         (
-            "one name in both",
+            "a label and an annotation with the same key",
             changes([(Key::label("x"), Some("label")), (Key::annotation("x"), Some("annotation"))]),
             with(json!({"labels": {"x": "label"}, "annotations": {"x": "annotation"}})),
         ),
@@ -186,7 +186,7 @@ async fn owner_deletion_has_only_uid_precondition() {
     let stage = stage([(OWNER, gone)]).await;
     stage.perform_one(delete_owner("Runner", "r")).await.unwrap();
     let asked = stage.api.take_requests();
-    assert_eq!((asked.len(), asked[0].method_and_path.as_str()), (1, OWNER), "in the version that is served");
+    assert_eq!((asked.len(), asked[0].method_and_path.as_str()), (1, OWNER), "one request, to the served version");
     assert_eq!(asked[0].body["preconditions"], json!({"uid": "uid of r"}));
 }
 
@@ -222,7 +222,7 @@ async fn owner_deletion_error_includes_name_and_reason() {
             "the API server rejected the request for {kind}.ci.example ci/{name}: the API server does not serve this \
              kind as a namespaced resource"
         );
-        assert_eq!(error.to_string(), text, "not served, or cluster-scoped");
+        assert_eq!(error.to_string(), text, "the kind is not served, or is cluster-scoped");
     }
     assert_eq!(stage.api.take_requests(), [], "no request is sent for these kinds");
 }

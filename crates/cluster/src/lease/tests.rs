@@ -4,11 +4,11 @@ use super::*;
 fn lease_is_acquired_only_if_free_or_expired() {
     let seconds = Duration::from_secs;
     let table = [
-        ("ours", "me", 15, 0, LeaseAction::Renew),
-        ("ours, long unchanged", "me", 15, 60, LeaseAction::Renew),
-        ("free", "", 15, 0, LeaseAction::Acquire),
-        ("another's, fresh", "other", 15, 14, LeaseAction::Yield),
-        ("another's, seen unchanged for its duration", "other", 15, 15, LeaseAction::Acquire),
+        ("this process holds the Lease", "me", 15, 0, LeaseAction::Renew),
+        ("this process holds an expired Lease", "me", 15, 60, LeaseAction::Renew),
+        ("the Lease has no holder", "", 15, 0, LeaseAction::Acquire),
+        ("another replica holds the Lease", "other", 15, 14, LeaseAction::Yield),
+        ("another replica holds an expired Lease", "other", 15, 15, LeaseAction::Acquire),
     ];
     for (name, holder, duration, unchanged, expected) in table {
         let seen =
@@ -37,11 +37,11 @@ fn lapsed_leadership_notifies_on_loss_and_reacquisition() {
     let mut changes = leadership.changes();
     let now = Instant::now();
     leadership.extend(now, Duration::ZERO);
-    assert!(changes.has_changed().unwrap() && *changes.borrow_and_update(), "taken");
+    assert!(changes.has_changed().unwrap() && *changes.borrow_and_update(), "acquiring leadership must notify");
     leadership.extend(now, Duration::from_mins(1));
-    assert!(changes.has_changed().unwrap() && *changes.borrow_and_update(), "ran out, and taken again");
+    assert!(changes.has_changed().unwrap() && *changes.borrow_and_update(), "renewing after a lapse must notify");
     leadership.extend(now, Duration::ZERO);
-    assert!(!changes.has_changed().unwrap(), "renewed in time");
-    assert!(leadership.step_down() && !*changes.borrow_and_update(), "ran out");
-    assert!(!leadership.step_down() && !changes.has_changed().unwrap(), "already notified");
+    assert!(!changes.has_changed().unwrap(), "renewing in time must not notify");
+    assert!(leadership.step_down() && !*changes.borrow_and_update(), "stepping down after a lapse must notify");
+    assert!(!leadership.step_down() && !changes.has_changed().unwrap(), "stepping down again must not notify");
 }

@@ -1,4 +1,5 @@
-//! Inputs for command decisions: views of Nodes and NodeClaims, and live reads of data that must not be stale.
+//! Inputs for decisions about a consolidation command (nodes to remove plus at most one replacement node): views of
+//! Nodes and NodeClaims, and live reads of data that must not be stale.
 
 use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_core::labels::REPLACEMENT;

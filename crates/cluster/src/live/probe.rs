@@ -2,6 +2,9 @@
 //!
 //! The probe reads the webhook configuration, sends a dry-run eviction, and looks for a replica's echo in the response
 //! warnings. The request is built manually, because kube's typed calls do not expose warning headers.
+//!
+//! The eviction is for a pod that does not exist. It matches the canary entry, a second entry in the webhook
+//! configuration that calls the same server as the entry for real evictions.
 
 #[cfg(test)]
 mod tests;

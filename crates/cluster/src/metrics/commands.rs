@@ -1,4 +1,5 @@
-//! Metrics for the commands that `Execute` mode runs.
+//! Metrics for the commands that `Execute` mode runs. A command is a set of nodes to remove plus at most one
+//! replacement node.
 
 use belay_decide::consolidation::Reason;
 use prometheus_client::encoding::EncodeLabelSet;

@@ -40,7 +40,7 @@ const REFUSED: [&str; 2] = ["Forbidden", "Refused"];
 /// The result of a write that was dropped because its queue was full.
 const FULL: &str = "QueueFull";
 
-/// The `kind` values of `belay_writes_total`.
+/// The `kind` values of `belay_writes_total` whose series start at 0, in addition to `Event`.
 const KINDS: [&str; 10] = [
     "EvictionHoldStatus",
     "EvictionHold",

@@ -1,4 +1,7 @@
 //! Consolidation plan metrics. Only the leader reports the gauges.
+//!
+//! A lane is a set of nodes that the planner searches separately. A command is a set of nodes to remove plus at most
+//! one replacement node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicU64;
@@ -157,7 +160,7 @@ impl Plans {
 }
 
 impl Metrics {
-    /// Records that a plan for the time `at` was computed in `took`.
+    /// Records that a plan was computed: the time that it is for, and how long the search took.
     pub fn planned(&self, at: Timestamp, took: Duration) {
         self.plans.computed.inc();
         self.plans.timestamp.get_or_create(&Unlabelled {}).set(at.as_millisecond() as f64 / 1000.0);

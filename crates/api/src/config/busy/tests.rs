@@ -170,11 +170,11 @@ fn every_rule_key_is_copied_to_rule_spec() {
     assert_eq!(rules[1].spec.name, "job");
     let labels = |pairs: &[(&str, &str)]| pairs.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect();
     let table = [
-        ("a pod of the rule", "ci", labels(&[("app", "runner")]), true),
-        ("in its other namespace", "ci-large", labels(&[("app", "runner"), ("tier", "prod")]), true),
-        ("in another namespace", "default", labels(&[("app", "runner")]), false),
-        ("of another label", "ci", labels(&[("app", "web")]), false),
-        ("excluded by an expression", "ci", labels(&[("app", "runner"), ("tier", "test")]), false),
+        ("a pod that the rule selects", "ci", labels(&[("app", "runner")]), true),
+        ("a pod in the rule's second namespace", "ci-large", labels(&[("app", "runner"), ("tier", "prod")]), true),
+        ("a pod in an unlisted namespace", "default", labels(&[("app", "runner")]), false),
+        ("a pod with another label value", "ci", labels(&[("app", "web")]), false),
+        ("a pod excluded by matchExpressions", "ci", labels(&[("app", "runner"), ("tier", "test")]), false),
     ];
     for (name, namespace, labels, expected) in table {
         assert_eq!(selects[0].matches(namespace, &labels), expected, "{name}");
@@ -221,7 +221,7 @@ fn invalid_rule_error_includes_key_and_fix() {
         ("an invalid name", named("Runner_1"), &["busyHints.rules", "Runner_1", "lowercase letters", "40"]),
         ("a name that is too long", named(&"x".repeat(41)), &["busyHints.rules", "40 characters"]),
         (
-            "two rules of one name",
+            "two rules with the same name",
             rules(&[
                 &format!("name: one, podSelector: {{matchLabels: {{a: b}}}}, {good}"),
                 &format!("name: one, podSelector: {{matchLabels: {{a: c}}}}, {good}"),
@@ -230,19 +230,19 @@ fn invalid_rule_error_includes_key_and_fix() {
         ),
         ("an empty selector", selecting("{}"), &["busyHints.rules", "rule one", "podSelector is empty", "every pod"]),
         (
-            "an empty selector by empty lists",
+            "a selector with only empty lists",
             selecting("{matchLabels: {}, matchExpressions: []}"),
             &["rule one", "podSelector is empty"],
         ),
         ("a zero maxBusy", with("maxBusy: 0s"), &["rule one", "maxBusy", "greater than 0s", "120h"]),
         ("too long a maxBusy", with("maxBusy: 121h"), &["rule one", "maxBusy", "at most 120h"]),
         (
-            "an owner to delete, and none named",
+            "DeleteOwner without an owner",
             with("eviction: {idle: DeleteOwner}"),
             &["rule one", "eviction.idle", "DeleteOwner", "requires owner to be set"],
         ),
         (
-            "an owner to delete that may have other pods",
+            "DeleteOwner with an indirect owner, which can have other pods",
             with("owner: {group: g, kind: K, through: {group: g, kind: T}}, eviction: {idle: DeleteOwner}"),
             &["rule one", "eviction.idle", "DeleteOwner", "through"],
         ),
@@ -264,35 +264,35 @@ fn invalid_selector_or_owner_error_includes_key_and_fix() {
             &["busyHints.rules", "rule one", "podSelector", "\"Is\"", "NotIn"],
         ),
         (
-            "an operator with values that it cannot have",
+            "Exists with values",
             selecting("key: tier, operator: Exists, values: [b]"),
             &["rule one", "podSelector", "tier", "Exists", "values"],
         ),
         (
-            "an operator with an empty list of the values that it needs",
+            "In with an empty list of values",
             selecting("key: tier, operator: In, values: []"),
             &["rule one", "podSelector", "tier", "In", "no values"],
         ),
         (
-            "an operator without the values that it needs",
+            "NotIn without values",
             selecting("key: tier, operator: NotIn"),
             &["rule one", "podSelector", "tier", "NotIn", "values"],
         ),
         ("an owner without a kind", with("owner: {group: g}"), &["kind"]),
         ("an owner of an empty kind", with("owner: {group: g, kind: ''}"), &["rule one", "owner.kind", "empty"]),
         (
-            "an empty kind on the way",
+            "an empty owner.through.kind",
             with("owner: {group: g, kind: K, through: {group: g, kind: ''}}"),
             &["rule one", "owner.through.kind", "empty"],
         ),
         (
-            "a field's path with a gap",
+            "a field path with an empty segment",
             with("owner: {group: g, kind: K, jobFields: [status..job]}"),
             &["rule one", "owner.jobFields", "status..job", "status.jobId"],
         ),
         ("an empty label", with("linkedPods: {labelKey: ''}"), &["rule one", "linkedPods.labelKey"]),
         (
-            "a label that no pod can have",
+            "an invalid label key",
             with("linkedPods: {labelKey: runner pod}"),
             &["rule one", "linkedPods.labelKey", "runner pod", "label"],
         ),
@@ -303,15 +303,15 @@ fn invalid_selector_or_owner_error_includes_key_and_fix() {
 #[test]
 fn expression_error_includes_rule_state_and_position() {
     let table: &[(&str, &str, &str, &str)] = &[
-        ("what is not CEL", "pod.status.phase ==", "", "rule one: states[0] (Busy): line 1, column"),
+        ("invalid CEL syntax", "pod.status.phase ==", "", "rule one: states[0] (Busy): line 1, column"),
         (
-            "an owner that the rule does not name",
+            "owner is read, but the rule has no owner",
             "true && owner.status.busy",
             "",
             "rule one: states[0] (Busy): line 1, column 9: unknown variable owner; available variables: pod, now",
         ),
         (
-            "linked pods that the rule does not name",
+            "linked is read, but the rule has no linkedPods",
             "linked.size() > 0",
             ", owner: {group: g, kind: K}",
             "rule one: states[0] (Busy): line 1, column 1: unknown variable linked; available variables: pod, owner, now",
