@@ -47,7 +47,7 @@ pub struct Tasks {
 }
 
 impl Tasks {
-    /// Creates a supervisor whose tasks can exit once `ending` is canceled.
+    /// Creates a supervisor whose tasks can exit once `shutdown` is canceled.
     pub fn new(ending: CancellationToken) -> Self {
         Self {
             shutdown: ending,

@@ -72,11 +72,11 @@ struct State {
     replica_sets: NamespacedMap<ReplicaSetView>,
     /// Names of ReplicaSets by the UID of their Deployment.
     sets_by_deployment: HashMap<Box<str>, BTreeSet<Box<str>>>,
-    /// UID of the Deployment (and its namespace) by the UID of the ReplicaSet.
+    /// Deployment UIDs by the UID of their ReplicaSet.
     set_owner: HashMap<Arc<str>, Box<str>>,
     /// Also contains Argo Rollouts, under their qualified names.
     deployments: NamespacedMap<DeploymentView>,
-    /// Name of a Deployment by its UID.
+    /// The namespace and name of each Deployment, by its UID.
     deployment_names: HashMap<Box<str>, WorkloadKey>,
     autoscalers: autoscalers::Autoscalers,
     /// Workloads with surge replicas. They are reconciled until the surge is reverted.
@@ -87,7 +87,7 @@ struct State {
     node_removals: HashMap<Arc<str>, NodeRemoval>,
     /// The PersistentVolumeClaims that only one node can mount.
     exclusive_claims: NamespacedMap<()>,
-    /// The StatefulSets that are opted in.
+    /// The StatefulSets whose opt-in annotation has no effect.
     stateful_sets: NamespacedMap<StatefulSet>,
     /// Namespaces that opted out.
     ignored_namespaces: HashSet<Box<str>>,

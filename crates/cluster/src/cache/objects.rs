@@ -17,7 +17,7 @@ use tokio::sync::watch;
 pub use self::entry::Entry;
 use crate::watch::Sink;
 
-/// Garbage collection starts when the pool exceeds twice the last count of used strings by this number.
+/// Garbage collection starts when the pool's size reaches twice the last count of used strings plus this number.
 const GC_SLACK: usize = 256;
 
 /// The planner's cache. Cheap to clone.

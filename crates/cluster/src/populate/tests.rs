@@ -101,7 +101,7 @@ async fn rule_inputs_are_watched_and_denial_affects_only_that_rule() {
         })
     };
     assert_eq!(governed("ci"), Some((0, json!({"status": {"busy": true}}), 1)), "only the fields that the rule reads");
-    assert_eq!(governed("other"), None, "its rule is not for that namespace");
+    assert_eq!(governed("other"), None, "the pod's rule does not apply to this namespace");
     assert_eq!(governed("shut"), None, "an excluded namespace");
 
     assert_eq!((health.pods.len(), health.inputs.iter().map(Vec::len).collect::<Vec<_>>()), (3, vec![2, 2, 0]));
@@ -110,7 +110,10 @@ async fn rule_inputs_are_watched_and_denial_affects_only_that_rule() {
     assert_eq!(health.inputs_ready(2), Ok(()), "the rule has no other inputs");
     let served = |group: &str, kind: &str| resources.get(&GroupKind::new(group, kind)).is_some();
     assert!(served("ci.example", "Runner") && served("ci.example", "Pool"));
-    assert!(!served("gone.example", "Set") && health.inputs[1].iter().any(Health::is_synced), "not an error");
+    assert!(
+        !served("gone.example", "Set") && health.inputs[1].iter().any(Health::is_synced),
+        "a kind that is not served is treated as synced"
+    );
 
     let asked = api.take_requests();
     assert!(asked.iter().all(|asked| asked.method_and_path.starts_with("GET ")), "nothing is written");
@@ -137,7 +140,7 @@ fn unparsable_policy_is_invalid_and_unparsable_hold_is_skipped() {
     assert_eq!(
         (newer.view.name.as_str(), newer.uid.as_str(), newer.generation),
         ("web", "h", 3),
-        "its status can be written"
+        "an unparsable policy keeps its metadata, so that its status can be written"
     );
 
     let guarded = |reason: &str| {
@@ -292,7 +295,7 @@ async fn each_needed_kind_is_listed_exactly_once() {
             costs.read(|cluster| {
                 assert_eq!(cluster.known_set_of("ci", "web-1"), Some(Some("s")), "{label}");
                 assert!(cluster.set("s").is_some(), "{label}");
-                let node = cluster.node("n1").expect("it was listed");
+                let node = cluster.node("n1").expect("node n1 is cached");
                 assert_eq!((node.drifted, node.keep.is_some()), (has_others, has_others), "{label}");
             });
             stop.cancel();

@@ -31,14 +31,14 @@ fn surge_is_read_from_label_if_rollback_changed_record() {
     };
     let copy = RaisedField::Replicas.label(&at(50, None));
     for (name, record, label, expected) in [
-        ("both", Some(at(50, Some(4))), &*copy, Some((50, 1))),
+        ("the record and its copy agree", Some(at(50, Some(4))), &*copy, Some((50, 1))),
         ("the record is gone", None, &copy, Some((50, 1))),
         ("an earlier record is restored during a surge", Some(at(9, Some(1))), &copy, Some((50, 1))),
         ("an earlier record is restored without a surge", Some(at(9, Some(1))), "", Some((9, 0))),
         ("the copy was stripped", Some(at(50, Some(5))), "", Some((50, 1))),
-        ("from a version that writes no copy", Some(at(9, None)), "", Some((9, 1))),
-        ("from such a version, after a rollback", Some(at(70, None)), &copy, Some((70, 1))),
-        ("a copy of the autoscaler's", None, "minimum.3.3.1.50", None),
+        ("a record from a Belay version that writes no copy", Some(at(9, None)), "", Some((9, 1))),
+        ("a record without a revision, and an older copy", Some(at(70, None)), &copy, Some((70, 1))),
+        ("a copy of the autoscaler's surge", None, "minimum.3.3.1.50", None),
         ("a days-old copy without a record", None, "replicas.3.3.1.9", Some((9, 0))),
         ("a damaged copy", None, "replicas.0.3.1.50", None),
     ] {

@@ -78,7 +78,7 @@ impl Drop for ApiServer {
 }
 
 impl ApiServer {
-    /// Starts a server that responds with `answer`. The server handles discovery itself, and serves `Runner` and the
+    /// Starts a server that responds with `respond`. The server handles discovery itself, and serves `Runner` and the
     /// cluster-scoped `Pool` in `ci.example`, and `Set` in `apps`.
     pub async fn start(answer: impl Fn(&RecordedRequest) -> Reply + Send + Sync + 'static) -> Self {
         Self::serving(&[], answer).await

@@ -47,7 +47,7 @@ pub fn read_ca_bundle(folder: &Path) -> Result<Vec<u8>, ReadError> {
     read(folder, "ca.crt")
 }
 
-/// Calls `once` until two consecutive results are equal.
+/// Calls `read_once` until two consecutive results are equal.
 fn read_until_stable<T: PartialEq>(
     folder: &Path,
     mut once: impl FnMut() -> Result<T, ReadError>,

@@ -153,7 +153,7 @@ pub(crate) struct ReplicaSetSpec {
 pub(crate) struct Template {
     pub(crate) metadata: TemplateMeta,
     pub(crate) spec: TemplateSpec,
-    /// See [`belay_decide::view::ReplicaSetView::release`]. Compared within one process only.
+    /// See [`belay_decide::view::ReplicaSetView::template_fingerprint`]. Compared within one process only.
     pub(crate) release: u64,
 }
 

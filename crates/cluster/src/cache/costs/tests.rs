@@ -10,7 +10,7 @@ fn long_ago() -> Timestamp {
     Clock::wall() - SignedDuration::from_hours(24)
 }
 
-/// Returns node number `at`, in the pool with the same number.
+/// Returns the node with this number, in the pool with the same number.
 fn node(at: usize) -> NodeFacts {
     NodeFacts {
         node: NodeView { name: format!("n{at}").into(), ..NodeView::default() },
@@ -25,7 +25,7 @@ fn node(at: usize) -> NodeFacts {
     }
 }
 
-/// Returns a pod on node number `at`.
+/// Returns a pod on the node with this number.
 fn pod(at: usize) -> KnownPod {
     let name = at.to_string();
     KnownPod {
@@ -69,7 +69,7 @@ fn set(at: usize) -> KnownSet {
     KnownSet { set, deployment: None }
 }
 
-/// Returns an exhausted PodDisruptionBudget for pod number `at`.
+/// Returns an exhausted PodDisruptionBudget for the pod with this number.
 fn budget(at: usize) -> Budget {
     let name = at.to_string();
     let selects: Selects = Arc::new(move |labels| labels.get("app") == Some(&name));
@@ -84,7 +84,7 @@ fn budget(at: usize) -> Budget {
     }
 }
 
-/// Returns a drifted NodeClaim for node number `at`.
+/// Returns a drifted NodeClaim for the node with this number.
 fn claim(at: usize) -> Claim {
     Claim { name: format!("c{at}").into(), node: Some(format!("n{at}").into()), leaving: false, drifted: true }
 }
@@ -130,9 +130,9 @@ fn assert_sink_updates_cache<V: Send>(
     sink.apply(make(2));
     expect("two new objects", &[1, 2]);
     sink.apply(make(2));
-    expect("the same again", &[1, 2]);
+    expect("an unchanged object", &[1, 2]);
     sink.replace(vec![make(3), make(2)]);
-    expect("a list without the first and with another", &[2, 3]);
+    expect("a re-list that drops object 1 and adds object 3", &[2, 3]);
     sink.delete(make(2));
     expect("a deleted object", &[3]);
     sink.delete(make(1));

@@ -1,4 +1,6 @@
 //! The objects that busy rules read: governed pods, their owners and their linked pods.
+//!
+//! A pod is governed by the first busy rule that selects it. A linked pod names a governed pod in one of its labels.
 
 mod sinks;
 #[cfg(test)]
@@ -70,7 +72,8 @@ impl BusyIndex {
     fn forget_pod(&mut self, rule: usize, key: &PodKey) {
         let Some(views) = self.pods.get_mut(&key.namespace).and_then(|pods| pods.get_mut(&key.name)) else { return };
         let gone = views.remove(&rule).and_then(|gone| gone.controller);
-        // Several rules may select it, and one of their watches may be ahead of the others.
+        // Several rules can select the pod, and each has its own watch. The pod stays indexed under its controller while
+        // another rule's view of it still has that controller.
         let is_left = |uid: &str| {
             views.values().any(|pod| pod.controller.as_ref().is_some_and(|controller| *controller.uid == *uid))
         };
@@ -217,7 +220,7 @@ impl Index {
         &self.rules
     }
 
-    /// Calls `ask` with a pod's busy facts, under the read lock.
+    /// Calls `query` with a pod's busy facts, under the read lock.
     pub fn busy<R>(&self, key: &PodKey, ask: impl FnOnce(BusyFacts<'_>) -> R) -> R {
         let state = self.state.read();
         let selected = state
@@ -237,7 +240,7 @@ impl Index {
         ask(BusyFacts { governed, active_uid: living, holds })
     }
 
-    /// Calls `ask` with the cached owner of a pod that is being created.
+    /// Calls `query` with the cached owner of a pod that is being created.
     pub fn owner_of_new_pod<R>(&self, rule: &Rule, pod: &BusyPod, ask: impl FnOnce(OwnerLookup<'_>) -> R) -> R {
         ask(self.state.read().busy.lookup_owner(rule, pod))
     }

@@ -2,6 +2,8 @@
 //!
 //! Evictions, and the holds they triggered, are indexed by the name of the pod to evict. A hold outlives its Eviction,
 //! so the index must find the hold without it.
+//!
+//! Belay is a responder: a controller that an Eviction waits for before the pod is evicted.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -102,7 +104,7 @@ pub struct PodEvictions<'a> {
 }
 
 impl Index {
-    /// Calls `ask` with the Evictions of pods with this name, under the read lock.
+    /// Calls `query` with the Evictions of pods with this name, under the read lock.
     pub fn with_evictions<R>(&self, key: &PodKey, ask: impl FnOnce(&PodEvictions<'_>) -> R) -> R {
         let state = self.state.read();
         let requests = &state.requests;

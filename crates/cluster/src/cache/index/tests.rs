@@ -18,7 +18,7 @@ use crate::watch::Sink;
 use crate::watch::subset::DeploymentSubset;
 
 #[derive(Clone, Debug)]
-#[expect(clippy::large_enum_variant, reason = "a few of them, in a test")]
+#[expect(clippy::large_enum_variant, reason = "a test case has fewer than 60 objects, so their size does not matter")]
 enum Object {
     Pod(PodView),
     ReplicaSet(ReplicaSetView),
@@ -34,7 +34,7 @@ fn names() -> impl Strategy<Value = &'static str> {
     select(NAMES.to_vec())
 }
 
-/// Returns a UID that differs for each generation of a name.
+/// Returns a UID for an object. `generation` distinguishes objects that are deleted and recreated with the same name.
 fn uid(what: &str, name: &str, generation: u8) -> String {
     format!("{what} {name} {generation}")
 }

@@ -216,7 +216,7 @@ impl State {
 }
 
 impl Index {
-    /// Calls `ask` with the facts about a pod that is being evicted. `synced` is copied into the facts.
+    /// Calls `query` with the facts about a pod that is being evicted. `synced` is copied into the facts.
     pub fn with_eviction_facts<R>(
         &self,
         namespace: &str,
@@ -247,7 +247,7 @@ impl Index {
         })
     }
 
-    /// Calls `ask` with a workload whose handover is in progress or can start because of node removal. Returns `None`
+    /// Calls `query` with a workload whose handover is in progress or can start because of node removal. Returns `None`
     /// if the workload has no holds, no surge, and no pod whose node's removal can start a handover.
     pub fn with_workload<R>(
         &self,
@@ -273,7 +273,7 @@ impl Index {
         Some(ask(workload.as_ref(), protection.as_ref(), holds))
     }
 
-    /// Calls `ask` with a Deployment, whether or not it has a handover. Returns `None` if it is not cached.
+    /// Calls `query` with a Deployment, whether or not it has a handover. Returns `None` if it is not cached.
     pub fn with_deployment<R>(
         &self,
         key: &WorkloadKey,
@@ -286,7 +286,7 @@ impl Index {
         Some(ask(&state.selected(deployment, default), &state.workload(deployment), holds))
     }
 
-    /// Calls `ask` with the holds of a new pod's workload (see [`derive_workload_name`]). Returns `None` if no
+    /// Calls `query` with the holds of a new pod's workload (see [`derive_workload_name`]). Returns `None` if no
     /// handover is in progress.
     pub fn with_new_pod_holds<R>(
         &self,
@@ -323,7 +323,7 @@ impl Index {
         (!evictor_matches(&settings.ignore_evictors, evictor)).then_some(deployment.strategy)
     }
 
-    /// Calls `ask` for each policy in a namespace, sorted by name.
+    /// Calls `query` for each policy in a namespace, sorted by name.
     pub fn map_policies<R>(
         &self,
         namespace: &str,

@@ -54,7 +54,8 @@ impl Entry {
         Self(Arc::new(EntryData { kind, key, version, own, common }))
     }
 
-    /// Creates an entry for an object that cannot be parsed. Without it, a plan would describe a different cluster.
+    /// Creates an entry for an object that cannot be parsed. If the object were skipped instead, the planner would compute
+    /// a plan from an incomplete cluster without noticing.
     pub fn unreadable(kind: Kind, namespace: &str, name: &str, why: &str) -> Self {
         let (key, own) = (key(namespace, name), Err(why.into()));
         Self(Arc::new(EntryData { kind, key, version: Box::default(), own, common: None }))

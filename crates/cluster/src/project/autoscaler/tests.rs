@@ -57,7 +57,7 @@ fn keda_owned_hpa_is_ignored_even_with_surge() {
     assert_eq!(target(&horizontal_of(&owner("example.com/v1", true), &spec)), Some("web"));
     let mut surged = owner("keda.sh/v1alpha1", true);
     surged["annotations"] = json!({ surge::SURGE_ANNOTATION: surge::render(&testing::surge(Some(2))) });
-    assert_eq!(target(&horizontal_of(&surged, &spec)), None, "it is a copy of the ScaledObject's annotations");
+    assert_eq!(target(&horizontal_of(&surged, &spec)), None, "KEDA copied the surge annotation from the ScaledObject");
 }
 
 #[test]

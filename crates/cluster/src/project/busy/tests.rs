@@ -68,7 +68,7 @@ fn owner_keeps_read_fields_and_job_write_times() {
     assert_eq!(owner.object, expected);
     let written = at("2026-11-30T10:20:00Z");
     let expected = ["status.jobId", "status.jobRequestId", "status.workflowRunId"].map(|field| (field.into(), written));
-    assert_eq!(owner.written, BTreeMap::from(expected), "the latest of the field's managers");
+    assert_eq!(owner.written, BTreeMap::from(expected), "the write time comes from the field's latest manager");
     assert_eq!((&*owner.namespace, &*owner.name), ("ci", "linux-x64-abcde-runner-f7k2p"));
     assert_eq!(&*owner.uid, "8a0f7f52-3f0c-4a9e-9f0d-0b9d3c1d2e4f");
     assert!(!owner.terminating);
@@ -212,17 +212,17 @@ fn malformed_pod_is_projected_with_defaults() {
     let ready = |ready: Value| json!({"status": {"conditions": [{"type": "PodScheduled"}, ready]}});
     let since = |at: Timestamp| BusyPod { ready_since: Some(at), ..nothing.clone() };
     let table = [
-        ("nothing", json!({}), nothing.clone()),
+        ("an empty object", json!({}), nothing.clone()),
         ("nulls", json!({"metadata": {}, "spec": null, "status": null}), nothing.clone()),
         (
-            "nulls inside",
+            "nulls in nested fields",
             json!({"metadata": {"labels": null, "annotations": null, "ownerReferences": null, "managedFields": null,
                 "creationTimestamp": null, "deletionTimestamp": null, "uid": null},
                 "spec": {"nodeName": null}, "status": {"phase": null, "conditions": null}}),
             nothing.clone(),
         ),
         (
-            "values of other shapes",
+            "values of the wrong type",
             json!({"spec": [], "status": {"phase": 7, "conditions": {"Ready": true}}}),
             nothing.clone(),
         ),
@@ -279,7 +279,7 @@ fn malformed_pod_is_projected_with_defaults() {
 fn malformed_owner_is_projected_with_defaults() {
     let fields = OwnerFields { read: Fields::All, job_fields: vec!["status.jobId".into()] };
     let table = [
-        ("nothing", json!({}), json!({"metadata": {}})),
+        ("an empty object", json!({}), json!({"metadata": {}})),
         (
             "nulls",
             json!({"metadata": {"managedFields": null}, "status": null}),
@@ -331,7 +331,7 @@ fn linked_pod_target_comes_from_label() {
     }
     let bare =
         linked(&object(json!({"metadata": {"labels": {"runner-pod": "w"}}})), "runner-pod", &Fields::All).unwrap();
-    assert_eq!(bare.created, Timestamp::UNIX_EPOCH, "without a creation time, it applies to no pod");
+    assert_eq!(bare.created, Timestamp::UNIX_EPOCH, "a linked pod without a creation time applies to no pod");
     assert_eq!(bare.object, json!({"metadata": {"labels": {"runner-pod": "w"}}}));
 }
 
@@ -363,11 +363,16 @@ fn pod_deleted_while_running_stays_running() {
     };
     let deleted = || json!({"deletionTimestamp": "2026-11-30T12:00:30Z", "deletionGracePeriodSeconds": 30});
     let table = [
-        ("not deleted", json!({}), &["2026-11-30T12:00:05Z"][..], PodPhase::Succeeded),
-        ("ended before", deleted(), &["2026-11-30T11:59:59Z"], PodPhase::Succeeded),
-        ("ended in the same second", deleted(), &["2026-11-30T12:00:00Z"], PodPhase::Succeeded),
-        ("ended by the deletion", deleted(), &["2026-11-30T12:00:01Z"], PodPhase::Running),
-        ("one of two ended before", deleted(), &["2026-11-30T11:00:00Z", "2026-11-30T12:00:01Z"], PodPhase::Running),
+        ("the pod is not deleted", json!({}), &["2026-11-30T12:00:05Z"][..], PodPhase::Succeeded),
+        ("the container exited before the deletion", deleted(), &["2026-11-30T11:59:59Z"], PodPhase::Succeeded),
+        ("the container exited in the same second", deleted(), &["2026-11-30T12:00:00Z"], PodPhase::Succeeded),
+        ("the container exited after the deletion", deleted(), &["2026-11-30T12:00:01Z"], PodPhase::Running),
+        (
+            "one of two containers exited after the deletion",
+            deleted(),
+            &["2026-11-30T11:00:00Z", "2026-11-30T12:00:01Z"],
+            PodPhase::Running,
+        ),
         ("no finish time", deleted(), &[], PodPhase::Succeeded),
     ];
     for (name, meta, finished, expected) in table {

@@ -114,10 +114,10 @@ fn readiness_includes_transition_time() {
     let of = |status: &str| json!([{"type": "Ready", "status": status, "lastTransitionTime": "2026-11-30T09:00:00Z"}]);
     let other = json!([{"type": "ContainersReady", "status": "True"}]);
     let table = [
-        ("true", of("True"), Readiness::Ready(nine)),
-        ("true without a time", json!([{"type": "Ready", "status": "True"}]), Readiness::Ready(None)),
-        ("false", of("False"), Readiness::NotReady(nine)),
-        ("unknown", of("Unknown"), Readiness::NotReady(nine)),
+        ("Ready is True", of("True"), Readiness::Ready(nine)),
+        ("Ready is True without a time", json!([{"type": "Ready", "status": "True"}]), Readiness::Ready(None)),
+        ("Ready is False", of("False"), Readiness::NotReady(nine)),
+        ("Ready is Unknown", of("Unknown"), Readiness::NotReady(nine)),
         ("another condition", other, Readiness::NotReady(None)),
     ];
     for (name, conditions, expected) in table {
@@ -161,15 +161,15 @@ fn test_exclusions() -> CostExclusions {
 fn cost_owner_follows_record_and_busy_rules() {
     let theirs = |value, replaced| CostOwner::Theirs { value, replaced };
     let given_up = json!({COST: null}).to_string();
-    // Columns: annotations, the cost's owner if only ranking writes it, and its owner if a busy rule writes it.
+    // Columns: case name, annotations, the cost's owner if only ranking writes it, and its owner if a busy rule does.
     let table = [
-        ("nothing", json!({}), CostOwner::Absent, CostOwner::Handover(0)),
-        ("a user's", json!({COST: "100"}), theirs(100, false), theirs(100, false)),
-        ("a user's that is no number", json!({COST: "low"}), theirs(0, false), theirs(0, false)),
-        ("ours", json!({COST: "-9", MANAGED: record("-9")}), CostOwner::Ours(-9), CostOwner::Handover(-9)),
-        ("ours, replaced", json!({COST: "5", MANAGED: record("-9")}), theirs(5, true), theirs(5, false)),
-        ("ours, taken away", json!({MANAGED: record("-9")}), CostOwner::Stripped(-9), CostOwner::Handover(0)),
-        ("given up", json!({MANAGED: given_up}), CostOwner::GivenUp, CostOwner::Handover(0)),
+        ("no cost", json!({}), CostOwner::Absent, CostOwner::Handover(0)),
+        ("a user's cost", json!({COST: "100"}), theirs(100, false), theirs(100, false)),
+        ("a user's non-numeric cost", json!({COST: "low"}), theirs(0, false), theirs(0, false)),
+        ("Belay's cost", json!({COST: "-9", MANAGED: record("-9")}), CostOwner::Ours(-9), CostOwner::Handover(-9)),
+        ("Belay's cost was replaced", json!({COST: "5", MANAGED: record("-9")}), theirs(5, true), theirs(5, false)),
+        ("Belay's cost was removed", json!({MANAGED: record("-9")}), CostOwner::Stripped(-9), CostOwner::Handover(0)),
+        ("Belay stopped managing the cost", json!({MANAGED: given_up}), CostOwner::GivenUp, CostOwner::Handover(0)),
         (
             "a record of other keys",
             json!({COST: "-9", MANAGED: "{\"x\":\"-9\"}"}),
@@ -199,11 +199,11 @@ fn cost_owner_follows_record_and_busy_rules() {
 #[test]
 fn pod_belongs_to_replica_set_unless_namespace_is_excluded() {
     let table = [
-        ("a ReplicaSet's", owner("apps/v1", "ReplicaSet", true), "shop", true),
-        ("in an excluded namespace", owner("apps/v1", "ReplicaSet", true), "shut", false),
-        ("owned, not controlled", owner("apps/v1", "ReplicaSet", false), "shop", false),
-        ("a StatefulSet's", owner("apps/v1", "StatefulSet", true), "shop", false),
-        ("a ReplicaSet's of another group", owner("apps.example/v1", "ReplicaSet", true), "shop", false),
+        ("a ReplicaSet's pod", owner("apps/v1", "ReplicaSet", true), "shop", true),
+        ("a pod in an excluded namespace", owner("apps/v1", "ReplicaSet", true), "shut", false),
+        ("the ReplicaSet is an owner, but not the controller", owner("apps/v1", "ReplicaSet", false), "shop", false),
+        ("a StatefulSet's pod", owner("apps/v1", "StatefulSet", true), "shop", false),
+        ("the ReplicaSet is in another API group", owner("apps.example/v1", "ReplicaSet", true), "shop", false),
         ("no owner", json!([]), "shop", false),
     ];
     for (name, owners, namespace, is_of_set) in table {
@@ -241,26 +241,34 @@ fn pod_annotations_block_node_removal_until_expiry() {
     let disrupt = |value: &str| json!({DO_NOT_DISRUPT: value});
     let table = [
         ("no annotation", json!({}), nothing),
-        ("not to be disrupted", disrupt("true"), forever(PodHold::DoNotDisrupt)),
-        ("false", disrupt("false"), nothing),
-        ("true in another spelling", disrupt("True"), nothing),
-        ("empty", disrupt(""), nothing),
-        ("a time from its start that has not passed", disrupt("3h"), until("2026-11-30T12:01:00Z")),
-        ("in two units", disrupt("2h59m30s"), until("2026-11-30T12:00:30Z")),
-        ("one that has just passed", disrupt("2h59m"), nothing),
-        ("one that passed long ago", disrupt("5m"), nothing),
-        ("the longest that Go knows", disrupt("2562047h"), until("2319-03-12T08:01:00Z")),
-        ("one that Go does not know", disrupt("2562048h"), nothing),
+        ("do-not-disrupt is true", disrupt("true"), forever(PodHold::DoNotDisrupt)),
+        ("do-not-disrupt is false", disrupt("false"), nothing),
+        ("do-not-disrupt is a capitalized True", disrupt("True"), nothing),
+        ("do-not-disrupt is empty", disrupt(""), nothing),
+        ("a duration since the pod's start that has not elapsed", disrupt("3h"), until("2026-11-30T12:01:00Z")),
+        ("a duration with several units", disrupt("2h59m30s"), until("2026-11-30T12:00:30Z")),
+        ("a duration that has just elapsed", disrupt("2h59m"), nothing),
+        ("a duration that elapsed long ago", disrupt("5m"), nothing),
+        ("the longest duration in hours that Go parses", disrupt("2562047h"), until("2319-03-12T08:01:00Z")),
+        ("a duration that overflows in Go", disrupt("2562048h"), nothing),
         ("a number without a unit", disrupt("300"), nothing),
-        ("a time that Go does not read, in words", disrupt("4 hours"), nothing),
-        ("in ISO 8601", disrupt("PT4H"), nothing),
-        ("in days", disrupt("1d"), nothing),
-        ("zero", disrupt("0"), nothing),
-        ("negative", disrupt("-3h"), nothing),
-        ("not safe to evict", json!({SAFE: "false"}), forever(PodHold::NotSafeToEvict)),
-        ("safe to evict", json!({SAFE: "true"}), nothing),
-        ("a duration, and not safe", json!({DO_NOT_DISRUPT: "4h", SAFE: "false"}), forever(PodHold::NotSafeToEvict)),
-        ("invalid, and not safe", json!({DO_NOT_DISRUPT: "x", SAFE: "false"}), forever(PodHold::NotSafeToEvict)),
+        ("a duration in words, which Go rejects", disrupt("4 hours"), nothing),
+        ("an ISO 8601 duration", disrupt("PT4H"), nothing),
+        ("a duration in days", disrupt("1d"), nothing),
+        ("a zero duration", disrupt("0"), nothing),
+        ("a negative duration", disrupt("-3h"), nothing),
+        ("safe-to-evict is false", json!({SAFE: "false"}), forever(PodHold::NotSafeToEvict)),
+        ("safe-to-evict is true", json!({SAFE: "true"}), nothing),
+        (
+            "do-not-disrupt is a duration, and safe-to-evict is false",
+            json!({DO_NOT_DISRUPT: "4h", SAFE: "false"}),
+            forever(PodHold::NotSafeToEvict),
+        ),
+        (
+            "do-not-disrupt is invalid, and safe-to-evict is false",
+            json!({DO_NOT_DISRUPT: "x", SAFE: "false"}),
+            forever(PodHold::NotSafeToEvict),
+        ),
     ];
     for (name, annotations, expected) in table {
         let known = read(annotated(&annotations));
@@ -271,7 +279,7 @@ fn pod_annotations_block_node_removal_until_expiry() {
         let mut unstarted = annotated(&disrupt(value));
         unstarted["status"].as_object_mut().unwrap().remove("startTime");
         let known = read(unstarted);
-        assert_eq!((known.pod.hold, known.hold_until), expected, "{value} from a start that is not known yet");
+        assert_eq!((known.pod.hold, known.hold_until), expected, "do-not-disrupt={value} on a pod without a startTime");
     }
 }
 
@@ -283,23 +291,23 @@ fn only_reschedulable_pods_are_movable_and_need_controller() {
     let daemon = owner("apps/v1", "DaemonSet", true);
     let unsafe_ = json!({SAFE: "false"});
     let table = [
-        ("a ReplicaSet's", owner("apps/v1", "ReplicaSet", true), json!({}), true, None),
-        ("a Job's", owner("batch/v1", "Job", true), json!({}), true, None),
-        ("bare", json!([]), json!({}), true, Some(PodHold::Unmanaged)),
-        ("owned, not controlled", owner("v1", "ConfigMap", false), json!({}), true, Some(PodHold::Unmanaged)),
-        ("a DaemonSet's", daemon.clone(), json!({}), false, None),
-        ("a DaemonSet's, unsafe to evict", daemon.clone(), unsafe_, false, None),
+        ("a ReplicaSet's pod", owner("apps/v1", "ReplicaSet", true), json!({}), true, None),
+        ("a Job's pod", owner("batch/v1", "Job", true), json!({}), true, None),
+        ("a pod without an owner", json!([]), json!({}), true, Some(PodHold::Unmanaged)),
+        ("an owned pod with no controller", owner("v1", "ConfigMap", false), json!({}), true, Some(PodHold::Unmanaged)),
+        ("a DaemonSet's pod", daemon.clone(), json!({}), false, None),
+        ("a DaemonSet's pod with safe-to-evict=false", daemon.clone(), unsafe_, false, None),
         (
-            "a DaemonSet's, not to be disrupted",
+            "a DaemonSet's pod with do-not-disrupt",
             daemon,
             json!({DO_NOT_DISRUPT: "true"}),
             false,
             Some(PodHold::DoNotDisrupt),
         ),
-        ("a DaemonSet's of another group", owner("apps.kruise.io/v1alpha1", "DaemonSet", true), json!({}), true, None),
-        ("mirror", json!([]), mirror, false, None),
-        ("mirror, unsafe to evict", owner("v1", "Node", true), unsafe_mirror, false, None),
-        ("mirror, not to be disrupted", json!([]), stays, false, Some(PodHold::DoNotDisrupt)),
+        ("a third-party DaemonSet's pod", owner("apps.kruise.io/v1alpha1", "DaemonSet", true), json!({}), true, None),
+        ("a mirror pod", json!([]), mirror, false, None),
+        ("a mirror pod with safe-to-evict=false", owner("v1", "Node", true), unsafe_mirror, false, None),
+        ("a mirror pod with do-not-disrupt", json!([]), stays, false, Some(PodHold::DoNotDisrupt)),
     ];
     for (name, owners, annotations, movable, hold) in table {
         let raw = with(&json!({"metadata": {"ownerReferences": owners, "annotations": annotations}}));

@@ -57,7 +57,7 @@ fn eviction_is_projected_for_belays_responder() {
 fn unparsable_fields_fall_back_to_defaults() {
     let without = |pointer: &str, value: Value| {
         let mut object = full_eviction();
-        *object.pointer_mut(pointer).expect("it is there") = value;
+        *object.pointer_mut(pointer).expect("the JSON pointer matches a field") = value;
         project(&object)
     };
     assert_eq!(without("/status", Value::Null).state, None);

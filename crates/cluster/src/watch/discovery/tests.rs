@@ -55,6 +55,6 @@ async fn track_served_uses_only_discovery() {
         assert!(health.is_synced(), "{version}: synced whether or not the kind is served");
         assert_eq!(resources.get(&kind).is_some(), expected, "{kind} in {version}");
     }
-    assert_eq!(api.take_requests(), [], "nothing but discovery");
+    assert_eq!(api.take_requests(), [], "only discovery requests are sent");
     watches.stop.cancel();
 }

@@ -93,6 +93,7 @@ impl Cluster {
         LinkedSink { index: self.index.clone(), label: label.into() }
     }
 
+    /// Returns the sink for `PodView`s and `HoldView`s.
     fn views(&self) -> IndexSink {
         IndexSink(self.index.clone())
     }

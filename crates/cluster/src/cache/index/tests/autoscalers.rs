@@ -114,10 +114,10 @@ fn new_resource_version_enqueues_workload_only_during_handover() {
     assert_eq!(touched(versioned("1", false)), (1, 1), "an autoscaler affects whether a policy is supported");
     assert_eq!(touched(versioned("2", false)), (0, 0));
     assert_eq!(touched(versioned("3", true)), (1, 1));
-    assert_eq!(touched(versioned("4", true)), (1, 0), "the next write needs its version");
+    assert_eq!(touched(versioned("4", true)), (1, 0), "reverting the surge needs the autoscaler's new resourceVersion");
     let mut other = versioned("5", true);
     other.view.as_mut().unwrap().target = "shop".into();
-    assert_eq!(touched(other), (2, 1), "the old target and the new target");
+    assert_eq!(touched(other), (2, 1), "both the old target and the new target are enqueued");
     assert_eq!(governing(&index, "web"), NO_HANDOVER);
     assert_eq!(governing(&index, "shop"), NO_AUTOSCALER, "a surge is tracked even if the Deployment does not exist");
 }

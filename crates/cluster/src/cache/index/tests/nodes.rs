@@ -64,7 +64,7 @@ fn node_removal_enqueues_only_workloads_on_that_node() {
     sink.apply(tainted("a", "karpenter.sh/disrupted", 0));
     assert_eq!(touched(&dirty), ["n/x"]);
     sink.apply(tainted("a", "karpenter.sh/disrupted", 9));
-    assert_eq!(touched(&dirty), [""; 0], "nothing new");
+    assert_eq!(touched(&dirty), [""; 0], "an unchanged signal enqueues no workload");
     sink.apply(untainted("a"));
     assert_eq!(touched(&dirty), ["n/x"]);
 }
@@ -79,7 +79,7 @@ fn workload_is_tracked_while_node_removal_can_start_handover() {
     sink.apply(tainted("a", "karpenter.sh/disrupted", 5));
     assert_eq!(removal_state(&index, &starts_on_node_removal()), Some((later(5), false, true)));
     let by_evictions = DefaultPolicy { settings: Settings::default(), ..starts_on_node_removal() };
-    assert_eq!(removal_state(&index, &by_evictions), None, "it waits for evictions");
+    assert_eq!(removal_state(&index, &by_evictions), None, "node removal does not start an OnEviction handover");
     sink.apply(tainted("a", "DeletionCandidateOfClusterAutoscaler", 7));
     assert_eq!(
         removal_state(&index, &starts_on_node_removal()),

@@ -5,7 +5,7 @@ use belay_decide::view::hold::{HoldReason, HoldSpec, HoldStatus, HoldTrigger, Ho
 
 use super::*;
 
-/// Returns an Eviction of this pod. `ours` specifies whether Belay is one of its responders.
+/// Returns an Eviction of this pod. `is_responder` specifies whether Belay is one of its responders.
 fn eviction(name: &str, pod: &str, generation: u8, ours: bool) -> EvictionView {
     EvictionView {
         object: ObjectRef {
@@ -49,7 +49,7 @@ pub(super) fn hold(victim: &str, generation: u8, reason: HoldReason, trigger: Ho
 }
 
 #[derive(Clone, Debug)]
-#[expect(clippy::large_enum_variant, reason = "a test has few of them")]
+#[expect(clippy::large_enum_variant, reason = "a test case has fewer than 60 changes, so their size does not matter")]
 enum Change {
     Eviction(EvictionView),
     Hold(HoldView),
@@ -132,9 +132,9 @@ fn eviction_or_hold_change_enqueues_pod() {
     assert_eq!(looked_at(), ["y"]);
     let begun = Change::Hold(hold("x", 0, HoldReason::Handover, HoldTrigger::EvictionRequest));
     change(&index, true, begun.clone());
-    assert_eq!(looked_at(), ["x"], "its Eviction may be gone");
+    assert_eq!(looked_at(), ["x"], "a hold that an Eviction triggered enqueues its pod, even without the Eviction");
     IndexSink(index.clone()).replace(Vec::<EvictionView>::new());
-    assert_eq!(looked_at(), ["x", "y"], "the kind is not served any more");
+    assert_eq!(looked_at(), ["x", "y"], "an empty re-list enqueues every pod with an Eviction or a hold from one");
     index.enqueue_eviction_requests();
     assert_eq!(looked_at(), ["x"]);
     change(&index, false, begun);

@@ -35,15 +35,15 @@ fn node_is_kept_for_first_matching_reason() {
     });
     let table = [
         ("no annotation", json!({}), None),
-        ("not to be disrupted", disrupt("true"), Some(KeepReason::DoNotDisrupt)),
-        ("a duration, which is not valid on nodes", disrupt("1h"), None),
-        ("to be disrupted", disrupt("false"), None),
-        ("not to be scaled down", disabled("true"), Some(KeepReason::ScaleDownDisabled)),
-        ("to be scaled down", disabled("false"), None),
-        ("the control plane's", labelled("node-role.kubernetes.io/control-plane"), Some(KeepReason::ControlPlane)),
-        ("the same, of an old cluster", labelled("node-role.kubernetes.io/master"), Some(KeepReason::ControlPlane)),
-        ("a worker", labelled("node-role.kubernetes.io/worker"), None),
-        ("all at once", every, Some(KeepReason::DoNotDisrupt)),
+        ("do-not-disrupt is true", disrupt("true"), Some(KeepReason::DoNotDisrupt)),
+        ("do-not-disrupt is a duration, which is not valid on nodes", disrupt("1h"), None),
+        ("do-not-disrupt is false", disrupt("false"), None),
+        ("scale-down-disabled is true", disabled("true"), Some(KeepReason::ScaleDownDisabled)),
+        ("scale-down-disabled is false", disabled("false"), None),
+        ("a control plane node", labelled("node-role.kubernetes.io/control-plane"), Some(KeepReason::ControlPlane)),
+        ("the legacy control plane label", labelled("node-role.kubernetes.io/master"), Some(KeepReason::ControlPlane)),
+        ("a worker node", labelled("node-role.kubernetes.io/worker"), None),
+        ("all three reasons apply", every, Some(KeepReason::DoNotDisrupt)),
     ];
     for (name, metadata, expected) in table {
         assert_eq!(read_node(&metadata, &json!({})).keep, expected, "{name}");
@@ -95,14 +95,14 @@ fn constraint_applies_only_if_it_selects_own_pods() {
     };
     let expression = |key: &str, operator: &str, values: &[&str]| json!({"matchExpressions": [{"key": key, "operator": operator, "values": values}]});
     let table = [
-        ("one of its labels", json!({"matchLabels": {"app": "web"}}), true),
-        ("all of them", json!({"matchLabels": labels}), true),
-        ("another application's", json!({"matchLabels": {"app": "api"}}), false),
-        ("one of its labels and one that it lacks", json!({"matchLabels": {"app": "web", "zone": "a"}}), false),
-        ("an expression that holds", expression("tier", "In", &["front", "back"]), true),
-        ("one that does not", expression("tier", "NotIn", &["front"]), false),
-        ("everything", json!({}), true),
-        ("nothing", Value::Null, false),
+        ("one of the template's labels", json!({"matchLabels": {"app": "web"}}), true),
+        ("all of the template's labels", json!({"matchLabels": labels}), true),
+        ("another application's label", json!({"matchLabels": {"app": "api"}}), false),
+        ("one matching label and one missing label", json!({"matchLabels": {"app": "web", "zone": "a"}}), false),
+        ("an expression that matches", expression("tier", "In", &["front", "back"]), true),
+        ("an expression that does not match", expression("tier", "NotIn", &["front"]), false),
+        ("an empty selector", json!({}), true),
+        ("no selector", Value::Null, false),
         ("an invalid selector", expression("tier", "Near", &["front"]), false),
     ];
     for (name, selector, expected) in table {
@@ -145,9 +145,9 @@ fn budget_covers_pods_matching_selector() {
     let labels = |app: &str| Labels::from([("app".to_owned(), app.to_owned())]);
     let near = json!({"matchExpressions": [{"key": "app", "operator": "Near", "values": ["web"]}]});
     let table = [
-        ("by label", json!({"matchLabels": {"app": "web"}}), true, false),
-        ("everything", json!({}), true, true),
-        ("nothing", Value::Null, false, false),
+        ("a label selector", json!({"matchLabels": {"app": "web"}}), true, false),
+        ("an empty selector", json!({}), true, true),
+        ("no selector", Value::Null, false, false),
         ("an invalid selector", near, false, false),
     ];
     let mut written = std::collections::BTreeSet::new();
@@ -171,13 +171,13 @@ fn budget_exhaustion_time_comes_from_condition() {
         |allowed: i32, conditions: &[Value]| json!({"disruptionsAllowed": allowed, "conditions": conditions});
     let (nine, eleven) = (Some(at("2026-11-30T09:00:00Z")), Some(at("2026-11-30T11:00:00Z")));
     let table = [
-        ("it allows one", conditions(1, &[denied("True")]), None),
-        ("it allows one, whatever an old condition says", conditions(1, &[denied("False")]), None),
-        ("it allows none", conditions(0, &[other.clone(), denied("False")]), eleven),
-        ("less than none", conditions(-1, &[denied("False")]), eleven),
+        ("one disruption is allowed", conditions(1, &[denied("True")]), None),
+        ("one disruption is allowed, but the condition is stale", conditions(1, &[denied("False")]), None),
+        ("no disruption is allowed", conditions(0, &[other.clone(), denied("False")]), eleven),
+        ("disruptionsAllowed is negative", conditions(-1, &[denied("False")]), eleven),
         ("the condition is Unknown", conditions(0, &[denied("Unknown")]), eleven),
-        ("none, and the condition is late", conditions(0, &[denied("True")]), nine),
-        ("none, and no such condition", conditions(0, &[other]), nine),
+        ("no disruption is allowed, but the condition is stale", conditions(0, &[denied("True")]), nine),
+        ("no disruption is allowed, and the condition is missing", conditions(0, &[other]), nine),
         ("no status yet", Value::Null, nine),
     ];
     for (name, status, expected) in table {
@@ -205,17 +205,21 @@ fn object(raw: Value) -> DynamicObject {
 fn node_claim_has_node_drift_and_deletion_state() {
     let drifted = |status: &str| json!([{"type": "Ready", "status": "True"}, {"type": "Drifted", "status": status}]);
     let table = [
-        ("calm", json!({"status": {"nodeName": "n1", "conditions": drifted("False")}}), (Some("n1"), false, false)),
+        (
+            "not drifted",
+            json!({"status": {"nodeName": "n1", "conditions": drifted("False")}}),
+            (Some("n1"), false, false),
+        ),
         ("drifted", json!({"status": {"nodeName": "n1", "conditions": drifted("True")}}), (Some("n1"), false, true)),
         (
-            "drifted perhaps",
+            "the Drifted condition is Unknown",
             json!({"status": {"nodeName": "n1", "conditions": drifted("Unknown")}}),
             (Some("n1"), false, false),
         ),
         ("not registered", json!({"status": {"nodeName": ""}}), (None, false, false)),
         ("without a status", json!({}), (None, false, false)),
         (
-            "of another shape",
+            "status fields of the wrong type",
             json!({"status": {"nodeName": 7, "conditions": {"type": "Drifted"}}}),
             (None, false, false),
         ),

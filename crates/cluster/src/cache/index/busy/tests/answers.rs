@@ -8,9 +8,9 @@ fn first_matching_rule_governs_pod() {
     cluster.pods(PLAIN).apply(pod("w", "p-1", 0));
     assert_eq!(cluster.query("ci", "w").governed, Some("plain p-1".into()));
     cluster.pods(MEMBER).apply(pod("w", "p-1", 0));
-    assert_eq!(cluster.query("ci", "w").governed, Some("member p-1".into()), "whichever watch comes first");
+    assert_eq!(cluster.query("ci", "w").governed, Some("member p-1".into()), "rule order decides, not event order");
     cluster.pods(MEMBER).delete(pod("w", "p-1", 0));
-    assert_eq!(cluster.query("ci", "w").governed, Some("plain p-1".into()), "its labels were changed");
+    assert_eq!(cluster.query("ci", "w").governed, Some("plain p-1".into()), "only the later rule selects the pod now");
     cluster.pods(PLAIN).delete(pod("w", "p-1", 0));
     assert_eq!(cluster.query("ci", "w"), QueryResult::default());
     assert_eq!(cluster.query("other", "w"), QueryResult::default());
@@ -21,13 +21,13 @@ fn first_matching_rule_governs_pod() {
 fn owner_is_matched_by_uid() {
     let cluster = Cluster::new();
     cluster.pods(RUNNER).apply(controlled(pod("w", "p-1", 0), runner(), "r", "r-1"));
-    assert_eq!(cluster.query("ci", "w").owner, None, "not seen yet");
+    assert_eq!(cluster.query("ci", "w").owner, None, "the owner is not cached yet");
     cluster.owners(runner()).apply(owner("ci", "r", "r-1"));
     assert_eq!(cluster.query("ci", "w").owner, Some("r-1".into()));
     cluster.owners(runner()).apply(owner("ci", "r", "r-2"));
     assert_eq!(cluster.query("ci", "w").owner, None, "a recreated owner does not own the old pod");
     cluster.pods(RUNNER).apply(controlled(pod("w", "p-2", 5), runner(), "r", "r-2"));
-    assert_eq!(cluster.query("ci", "w").owner, Some("r-2".into()), "it owns the recreated pod");
+    assert_eq!(cluster.query("ci", "w").owner, Some("r-2".into()), "the recreated owner owns the recreated pod");
     cluster.owners(runner()).delete(owner("ci", "r", "r-2"));
     assert_eq!(cluster.query("ci", "w").owner, None);
 }
@@ -56,9 +56,9 @@ fn indirect_owner_is_found_through_intermediate_owner() {
     cluster.owners(set()).apply(led_by("pool-1"));
     assert_eq!(cluster.query("ci", "w").owner, Some("pool-1".into()));
     cluster.owners(set()).apply(led_by("pool-0"));
-    assert_eq!(cluster.query("ci", "w").owner, None, "it has another controller now");
+    assert_eq!(cluster.query("ci", "w").owner, None, "the intermediate owner has another controller now");
     cluster.owners(set()).apply(owner("ci", "s", "s-1"));
-    assert_eq!(cluster.query("ci", "w").owner, None, "it has none any more");
+    assert_eq!(cluster.query("ci", "w").owner, None, "the intermediate owner no longer has a controller");
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn owner_is_found_for_uncached_new_pod() {
     let rule = &cluster.index.rules()[RUNNER];
     let found =
         |pod: BusyPod| cluster.index.owner_of_new_pod(rule, &pod, |found| matches!(found, OwnerLookup::Owner(_)));
-    assert!(found(controlled(pod("", "", 0), runner(), "r", "r-1")), "the server has yet to name it");
+    assert!(found(controlled(pod("", "", 0), runner(), "r", "r-1")), "a new pod needs no name or UID to find its owner");
     assert!(!found(controlled(pod("", "", 0), runner(), "r", "r-0")));
 }
 
@@ -101,7 +101,7 @@ fn linked_pod_counts_only_while_active_for_the_same_pod() {
         cluster.linked("task-of").apply(linked("task", "w", 10));
         assert_eq!(cluster.query("ci", "w").linked, expected, "{name}");
         cluster.linked("job-of").delete(one);
-        assert_eq!(cluster.query("ci", "w").linked, quoted([]), "{name}, gone");
+        assert_eq!(cluster.query("ci", "w").linked, quoted([]), "{name}, after the linked pod is deleted");
     }
 }
 
@@ -165,7 +165,7 @@ fn hold_is_found_by_reason_and_full_uid() {
     let of = |reason, uid: &str| find_hold(&all, reason, &pod("own", uid, 0)).map(|hold| hold.name.as_str());
     assert_eq!(of(HoldReason::Busy, "p-1"), Some("own-p1-busy"));
     assert_eq!(of(HoldReason::Retire, "p-1"), None);
-    assert_eq!(of(HoldReason::Busy, "p-1-and-more"), None, "of another pod of that name");
+    assert_eq!(of(HoldReason::Busy, "p-1-and-more"), None, "the hold belongs to another pod with the same name");
 }
 
 #[test]
@@ -185,7 +185,7 @@ fn owners_and_linked_pods_keep_fields_that_rules_read() {
     assert_eq!(cluster.owners(pool()).fields().read.project(&whole), json!({"status": {"busy": true}}));
     assert_eq!(cluster.owners(set()).fields().read.project(&whole), json!({}), "no rule reads an intermediate owner");
     assert_eq!(cluster.linked("job-of").fields().project(&whole), json!({"status": {"busy": true}}));
-    assert_eq!(cluster.linked("task-of").fields().project(&whole), json!({}), "the rule only counts them");
+    assert_eq!(cluster.linked("task-of").fields().project(&whole), json!({}), "the rule only counts linked pods");
 }
 
 #[test]
@@ -211,11 +211,11 @@ fn siblings_are_counted_only_if_rule_deletes_owner() {
     cluster.pods(RUNNER).apply(of_owner("v", "p-1"));
     assert_eq!(cluster.siblings("ci", "v"), 0);
     cluster.pods(PLAIN).apply(of_owner("w", "p-2"));
-    assert_eq!(cluster.siblings("ci", "v"), 1, "whichever rule governs it");
+    assert_eq!(cluster.siblings("ci", "v"), 1, "a sibling is counted even if another rule governs it");
     cluster.pods(PLAIN).apply(BusyPod { phase: PodPhase::Failed, ..of_owner("w", "p-2") });
     assert_eq!(cluster.siblings("ci", "v"), 0, "a finished pod is not counted");
     cluster.pods(RUNNER).apply(controlled(pod("w", "p-3", 0), runner(), "r", "r-2"));
-    assert_eq!(cluster.siblings("ci", "v"), 0, "another owner of that name");
+    assert_eq!(cluster.siblings("ci", "v"), 0, "a pod of another owner with the same name is not counted");
     cluster.pods(PLAIN).apply(of_owner("x", "p-4"));
-    assert_eq!(cluster.siblings("ci", "x"), 0, "its rule deletes no owner, and many pods may share one");
+    assert_eq!(cluster.siblings("ci", "x"), 0, "siblings are not counted if the pod's rule deletes no owner");
 }

@@ -13,12 +13,12 @@ fn kinds() -> [GroupKind; 3] {
     [runner(), pool(), set()]
 }
 
-/// Returns the namespace for an object of this kind. The Pool kind is cluster-scoped.
+/// Returns the namespace for an object of this kind. Kind 1 (Pool) is cluster-scoped.
 fn namespace_of(kind: KindNumber, namespace: &str) -> &str {
     if kind == 1 { "" } else { namespace }
 }
 
-/// Returns a UID that differs for each generation of a name.
+/// Returns a UID for an object. `incarnation` distinguishes objects that are deleted and recreated with the same name.
 fn uid_of(kind: KindNumber, namespace: &str, name: &str, generation: u8) -> String {
     format!("{kind} {}/{name} {generation}", namespace_of(kind, namespace))
 }
@@ -37,8 +37,9 @@ enum WatchEvent<T> {
     All(Vec<T>),
 }
 
+/// A watch event for one sink. The first field, if any, selects the sink by rule index, owner kind or link label.
 #[derive(Clone, Debug)]
-#[expect(clippy::large_enum_variant, reason = "there are never many")]
+#[expect(clippy::large_enum_variant, reason = "a test case has fewer than 60 changes, so their size does not matter")]
 enum Change {
     Pods(usize, WatchEvent<BusyPod>),
     Owners(KindNumber, WatchEvent<Owner>),
@@ -47,7 +48,10 @@ enum Change {
     Views(WatchEvent<PodView>),
 }
 
-/// Objects by index (of the rule, kind or label), namespace and name.
+/// The model's objects of one type, keyed by watch index, namespace and name.
+///
+/// The watch index is the rule's index for governed pods, an index into [`kinds`] for owners, and an index into
+/// [`LABELS`] for linked pods. Holds and pod views have only one watch each, with index 0.
 #[derive(Clone)]
 struct List<T>(BTreeMap<(usize, String, String), T>);
 
@@ -282,12 +286,13 @@ impl Cluster {
             Change::Pods(rule, news) => feed(self.pods(rule), news),
             Change::Owners(kind, news) => feed(self.owners(kinds()[kind].clone()), news),
             Change::Linked(label, news) => feed(self.linked(label), news),
+            // One sink, `IndexSink`, accepts both holds and pod views.
             Change::Holds(news) => feed(self.views(), news),
             Change::Views(news) => feed(self.views(), news),
         }
     }
 
-    /// Runs every query for every pod.
+    /// Returns the query result of every pod, and whether the pod has Belay's hints.
     fn query_all(&self) -> BTreeMap<String, (QueryResult, bool)> {
         all_keys(|namespace, name| {
             (self.query(namespace, name), self.index.has_busy_hints(&PodKey::new(namespace, name)))
@@ -319,13 +324,17 @@ proptest! {
             prop_assert_eq!(&now, &expected, "after {:?}", change);
             let touched: BTreeSet<_> = cluster.touched().into_iter().collect();
             for (key, answer) in &now {
-                // A change of `active_uid` only matters if the pod has holds.
+                // A pod whose result changed must be enqueued. The exception is a change of only `active_uid` in a pod without
+                // holds, so for such a pod the new `active_uid` is copied into the previous result before comparing.
                 let was = (before[key].0.holds.is_empty() && answer.0.holds.is_empty())
                     .then(|| (QueryResult { living: answer.0.living.clone(), ..before[key].0.clone() }, before[key].1));
                 let same = was.as_ref().unwrap_or(&before[key]) == answer;
-                prop_assert!(same || touched.contains(key), "{} is missed after {:?}", key, change);
+                prop_assert!(same || touched.contains(key), "{} changed but was not enqueued after {:?}", key, change);
             }
-            prop_assert!(touched.is_subset(&concerned), "{:?}, not only {:?} after {:?}", touched, concerned, change);
+            prop_assert!(
+                touched.is_subset(&concerned),
+                "enqueued {:?}, but only {:?} can be affected by {:?}", touched, concerned, change
+            );
             before = now;
         }
         for rule in 0..4 {

@@ -25,7 +25,7 @@ fn settled() -> Cluster {
 fn change_enqueues_only_affected_pods() {
     type Change = fn(&Cluster);
     let table: &[(&str, Change, &[&str])] = &[
-        ("a pod", |c| c.pods(RUNNER).apply(pod("own", "p-1", 0)), &["ci/own"]),
+        ("an updated pod", |c| c.pods(RUNNER).apply(pod("own", "p-1", 0)), &["ci/own"]),
         ("a new pod", |c| c.pods(PLAIN).apply(pod("new", "p-9", 0)), &["ci/new"]),
         ("a deleted pod", |c| c.pods(RUNNER).delete(pod("own", "p-1", 0)), &["ci/own"]),
         ("a deleted owner", |c| c.owners(runner()).delete(owner("ci", "r", "r-1")), &["ci/own"]),
@@ -37,7 +37,7 @@ fn change_enqueues_only_affected_pods() {
         ),
         ("an unchanged owner", |c| c.owners(runner()).apply(owner("ci", "r", "r-1")), &[]),
         ("an owner without pods", |c| c.owners(runner()).apply(owner("ci", "q", "r-7")), &[]),
-        ("an owner of that name elsewhere", |c| c.owners(runner()).apply(owner("other", "r", "r-8")), &[]),
+        ("a same-named owner in another namespace", |c| c.owners(runner()).apply(owner("other", "r", "r-8")), &[]),
         (
             "a cluster-scoped owner that is also an indirect owner",
             |c| c.owners(pool()).apply(Owner { terminating: true, ..owner("", "p", "pool-1") }),
