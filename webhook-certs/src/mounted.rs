@@ -1,7 +1,8 @@
 //! Replica logic for mounted certificates: which pair to serve, and whether API servers accept it.
 //!
-//! The rule is the same as for leaves that a replica signs (`switchover`): the old pair is served until switching
-//! cannot fail a call, regardless of who writes the bundles and when. Invalid files never replace the served pair.
+//! A pair is a certificate with its private key. The rule is the same as for leaves that a replica signs
+//! (`switchover`): the old pair is served until switching cannot fail a call, regardless of who writes the bundles and
+//! when. Invalid files never replace the served pair.
 
 use jiff::Timestamp;
 

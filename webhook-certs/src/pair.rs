@@ -1,4 +1,4 @@
-//! A certificate and key loaded from files, issued by cert-manager or manually.
+//! A pair: a certificate and its private key, loaded from files and issued by cert-manager or manually.
 //!
 //! The files can be partially written, mismatched or outdated. A pair is used only if it passes every check that a
 //! client would make: the key matches the certificate, the certificate covers every DNS name, the chain verifies

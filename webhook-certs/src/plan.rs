@@ -178,8 +178,8 @@ pub fn plan(secret: Option<&CaSecret>, live: &[LiveCaBundle], now: Timestamp) ->
     let targets: Vec<Entry> =
         live.iter().filter(|live| live.ca_bundle != ca_bundle).map(|live| live.entry.clone()).collect();
     if !targets.is_empty() {
-        // Clear the timestamp first. After the patch, nothing would show that an API server may have seen the
-        // wrong bundle, and the settle time would be cut short.
+        // Clear `observed-at` before patching. After the patch, nothing would show that an API server may have seen
+        // the wrong bundle, and the settle time would be cut short.
         return if secret.observed_at.is_some() {
             Step::Record(BundleStatus::OutOfSync)
         } else {
@@ -225,7 +225,7 @@ fn plan_rotation(secret: &CaSecret, now: Timestamp) -> Step {
     after_in_sync_for(SETTLE, Step::Activate, WaitReason::Settled, secret, now)
 }
 
-/// Returns `step` once all bundles have been in sync for `time`, and a record or wait step until then.
+/// Returns `step` once all bundles have been in sync for `duration`, and a record or wait step until then.
 fn after_in_sync_for(time: SignedDuration, step: Step, reason: WaitReason, secret: &CaSecret, now: Timestamp) -> Step {
     // Ignore a future timestamp, which can only come from a wrong clock.
     let Some(since) = secret.observed_at.filter(|&at| at <= now) else {
@@ -309,7 +309,7 @@ fn adopted(mut secret: CaSecret, keep: &[Certificate]) -> CaSecret {
 
 fn published(mut secret: CaSecret, next: Ca) -> CaSecret {
     if let Some(unused) = secret.next.take() {
-        // It never signed anything.
+        // The previous next CA never signed a leaf, so it can leave the bundle immediately.
         secret.bundle.retain(|certificate| certificate != unused.certificate());
     }
     secret.bundle.push(next.certificate().clone());

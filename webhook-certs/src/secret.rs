@@ -36,7 +36,7 @@ const OBSERVED_AT: &str = "observed-at";
 const REMEDY: &str = "restore the Secret from a backup, or delete it (the controller creates a new \
                       Secret, and webhook replicas switch to it without downtime)";
 
-/// The reason why a Secret is invalid. Each message gives the key, the problem and the fix.
+/// The reason why a Secret is invalid. Each message gives the Secret key (such as `tls.crt`), the problem and the fix.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SecretError {
     /// A required key is absent or empty.
@@ -56,7 +56,7 @@ pub enum SecretError {
         /// The parser's reason.
         detail: String,
     },
-    /// A signing CA's key contains more than one certificate.
+    /// `tls.crt` or `next.crt` contains more than one certificate.
     #[error("the key {key} contains {found} certificates, but must contain exactly one; {}", REMEDY)]
     MultipleCertificates {
         /// The key with the bad value.
@@ -211,7 +211,7 @@ fn certificates(data: &SecretData, key: &'static str) -> Result<Option<Vec<Certi
     Ok(Some(found))
 }
 
-/// Checks that every certificate satisfies `fits`. The bundle can contain an adopted serving certificate
+/// Checks that every certificate satisfies `is_allowed`. The bundle can contain an adopted serving certificate
 /// (`Step::Adopt`), but a signer must be a CA.
 fn ensure_all(
     certificates: &[Certificate],

@@ -75,7 +75,7 @@ impl SwitchDelay {
             }
         }
         if gains {
-            // Calls through that entry fail until the switch.
+            // An entry accepts only the candidate, so calls through that entry fail until the switch.
             return None;
         }
         // A future time means that the clock was set back.

@@ -131,8 +131,8 @@ fn split_location(message: &str) -> Option<(&str, u64)> {
     Some((before, line.parse().ok()?))
 }
 
-/// Parses an entire document and calls `give` with each list item as JSON, then with the rest of the document.
-/// Parsing stops if `give` returns `false`.
+/// Parses an entire document and calls `on_part` with each list item as JSON, then with the rest of the document.
+/// Parsing stops if `on_part` returns `false`.
 pub(super) fn document(text: &str, give: &mut dyn FnMut(Part<'_>) -> bool) -> Result<(), Malformed> {
     let document = Document { give, left: MAX_EXPANDED_BYTES };
     serde_saphyr::with_deserializer_from_str_with_options(text, parser_options(usize::MAX), |deserializer| {

@@ -100,7 +100,8 @@ impl<'a> Sample<'a> {
         self.labels.split(',').find_map(|pair| pair.trim().strip_prefix(key)?.strip_prefix("=\"")?.strip_suffix('"'))
     }
 
-    /// Adds the value to `count` if it is about nodes with pods, as plans are. Ignores empty and drifted nodes.
+    /// Adds the value to `count` for single-node and multi-node consolidation, which move pods as Belay's plans do.
+    /// Ignores the samples for empty and drifted nodes.
     fn add_to(&self, count: &mut u64) -> Option<()> {
         if matches!(self.label("consolidation_type")?, "multi" | "single") {
             *count = count.saturating_add(self.value as u64);

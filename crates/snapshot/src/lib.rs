@@ -89,7 +89,7 @@ pub struct Cluster {
     objects: Store,
 }
 
-/// Reads all sources and calls `take` with each object.
+/// Reads all sources and calls `on_object` with each object.
 ///
 /// # Errors
 /// Fails if a source cannot be read or does not contain valid objects.
@@ -163,7 +163,7 @@ impl Cluster {
         }
     }
 
-    /// Calls `take` with each object, sorted by kind, namespace and name.
+    /// Calls `on_object` with each object, sorted by kind, namespace and name.
     ///
     /// # Errors
     /// Fails only if Belay has a bug.

@@ -207,7 +207,7 @@ fn as_created(mut object: Object, namespace: &str) -> Object {
 }
 
 impl Applied {
-    /// Creates the pods of `workloads`. `places` maps each named workload to its index.
+    /// Creates the pods of `workloads`. `indexes` maps each named workload to its position in `workloads`.
     fn create_pods(
         &mut self,
         workloads: &[Workload],

@@ -21,8 +21,8 @@ impl InputInfo {
         Options { kubernetes_version, ..Options::default() }
     }
 
-    /// Appends the reason, if known, to each entry in `unread`. `besides` lists inputs that are not planner kinds, each
-    /// with a message about its effect. They are added to `unread` if the header reports them as not read.
+    /// Appends the reason, if known, to each entry in `unread`. `other_inputs` lists inputs that are not planner kinds,
+    /// each with a message about its effect. They are added to `unread` if the header reports them as not read.
     pub fn add_unread_reasons(&self, besides: &[(&str, &str)], unread: &mut Vec<Unread>) {
         let besides = besides.iter().filter(|(kind, _)| self.why_unread(kind).is_some());
         unread.extend(besides.map(|&(kind, message)| Unread { kind: kind.to_owned(), message: message.to_owned() }));

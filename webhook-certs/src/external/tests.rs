@@ -85,15 +85,15 @@ fn startup_retains_only_cas_that_every_entry_trusts() {
     let expired = Ca::generate("old", day_one() - SignedDuration::from_hours(400 * 24)).unwrap();
     let new_only = pem(&[&given[0]]);
     for (what, bundles, expected) in [
-        ("trusted by all", vec![pem(&[&old]), pem(&[&old])], pem(&[&given[0], &old])),
-        ("with a new entry", vec![pem(&[&old]), vec![], pem(&[&old])], pem(&[&given[0], &old])),
-        ("with garbage", vec![b"garbage".to_vec(), pem(&[&old])], pem(&[&given[0], &old])),
-        ("half written", vec![pem(&[&given[0], &old]), pem(&[&old])], pem(&[&given[0], &old])),
-        ("an edit of one entry", vec![pem(&[&given[0]]), pem(&[&given[0], &foreign])], new_only.clone()),
-        ("an edit and what all trust", vec![pem(&[&old, &foreign]), pem(&[&old])], pem(&[&given[0], &old])),
-        ("an expired one", vec![pem(&[expired.certificate()])], new_only.clone()),
-        ("a client's", vec![pem(&[&client_certificate()])], new_only.clone()),
-        ("nothing", vec![], new_only),
+        ("all entries trust the old CA", vec![pem(&[&old]), pem(&[&old])], pem(&[&given[0], &old])),
+        ("one entry is new and empty", vec![pem(&[&old]), vec![], pem(&[&old])], pem(&[&given[0], &old])),
+        ("one bundle is not PEM", vec![b"garbage".to_vec(), pem(&[&old])], pem(&[&given[0], &old])),
+        ("only one entry has the new CA", vec![pem(&[&given[0], &old]), pem(&[&old])], pem(&[&given[0], &old])),
+        ("one entry has a foreign CA", vec![pem(&[&given[0]]), pem(&[&given[0], &foreign])], new_only.clone()),
+        ("a foreign CA is next to the old CA", vec![pem(&[&old, &foreign]), pem(&[&old])], pem(&[&given[0], &old])),
+        ("the trusted CA has expired", vec![pem(&[expired.certificate()])], new_only.clone()),
+        ("the bundle has only a client certificate", vec![pem(&[&client_certificate()])], new_only.clone()),
+        ("there are no entries", vec![], new_only),
     ] {
         assert_eq!(desired_at_startup(&given, &bundles).ca_bundle, expected, "{what}");
     }

@@ -63,7 +63,7 @@ fn jitter_is_deterministic_and_advances_renewal_under_a_tenth() {
         assert!(early >= SignedDuration::ZERO && early < tenth, "{early}");
         places.insert(jitter.0);
     }
-    assert!(places.len() > 25, "50 pods share {} places", places.len());
+    assert!(places.len() > 25, "50 pods have only {} distinct renewal offsets", places.len());
 }
 
 #[test]

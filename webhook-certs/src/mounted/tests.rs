@@ -66,7 +66,7 @@ fn untrusted_pair_waits_and_rollback_resets_the_wait() {
     );
     // Rolling back to the old files discards the candidate.
     assert!(matches!(replica.tick(&old, &both, after(120)), Ok(Tick::Unchanged)));
-    assert!(matches!(replica.tick(&new, &both, after(240)), Ok(Tick::Waiting { .. })), "the wait restarts");
+    assert!(matches!(replica.tick(&new, &both, after(240)), Ok(Tick::Waiting { .. })), "the wait should restart");
     assert!(matches!(replica.tick(&new, &both, after(360)), Ok(Tick::Switched(_))));
 }
 

@@ -130,7 +130,7 @@ fn leaf_chains_to_ca_through_intermediates() {
 
 type Authority = (String, rcgen::Issuer<'static, KeyPair>);
 
-/// Returns a CA that is valid for `days`. It is self-signed unless `by` gives an issuer and a key for the new CA.
+/// Returns a CA that is valid for `days`. It is self-signed unless `issuer_and_key` gives its issuer and private key.
 fn rcgen_authority(name: &str, days: i32, by: Option<(&Authority, KeyPair)>) -> Authority {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(rcgen::DnType::CommonName, name);
@@ -177,44 +177,44 @@ fn every_error_includes_file_and_fix() {
     let foreign = files(&other, NAME);
     let ca_pem = |ca: &Ca| ca.certificate().to_pem().into_bytes();
     let table: Vec<(&str, TlsFiles, Timestamp, &str)> = vec![
-        ("no certificate", with(&|it| it.certificate.clear()), day_one(), "no CERTIFICATE block found"),
+        ("tls.crt is empty", with(&|it| it.certificate.clear()), day_one(), "no CERTIFICATE block found"),
         (
-            "half a certificate",
+            "tls.crt is truncated",
             with(&|it| it.certificate = cut(&it.certificate)),
             day_one(),
             "tls.crt does not contain valid PEM",
         ),
-        ("no key", with(&|it| it.key.clear()), day_one(), "tls.key does not contain a valid PEM private key"),
+        ("tls.key is empty", with(&|it| it.key.clear()), day_one(), "tls.key does not contain a valid PEM private key"),
         (
-            "half a key",
+            "tls.key is truncated",
             with(&|it| it.key = cut(&it.key)),
             day_one(),
             "tls.key does not contain a valid PEM private key",
         ),
         (
-            "a key that is a certificate",
+            "tls.key contains a certificate",
             with(&|it| it.key = it.certificate.clone()),
             day_one(),
             "tls.key does not contain",
         ),
-        ("another's key", with(&|it| it.key = foreign.key.clone()), day_one(), "tls.key does not match certificate"),
-        ("another name", files(&ours, "x.ns.svc"), day_one(), "not valid for w.ns.svc; reissue it with that DNS name"),
+        ("wrong tls.key", with(&|it| it.key = foreign.key.clone()), day_one(), "tls.key does not match certificate"),
+        ("wrong SAN", files(&ours, "x.ns.svc"), day_one(), "not valid for w.ns.svc; reissue it with that DNS name"),
         (
-            "an hour early",
+            "the certificate is not valid yet",
             good.clone(),
             day_one() - SignedDuration::from_hours(1),
             "is not yet valid (valid from 2026-03-01T10:00:00Z",
         ),
-        ("a day late", good.clone(), day_one() + 11 * DAY, "to 2026-03-11T10:00:00Z); renew it"),
+        ("the certificate has expired", good.clone(), day_one() + 11 * DAY, "to 2026-03-11T10:00:00Z); renew it"),
         (
-            "another authority",
+            "ca.crt contains another CA",
             with(&|it| it.authorities = ca_pem(&other)),
             day_one(),
             "does not chain to a CA in ca.crt",
         ),
-        ("no authority", with(&|it| it.authorities.clear()), day_one(), "ca.crt is missing or empty"),
+        ("ca.crt is empty", with(&|it| it.authorities.clear()), day_one(), "ca.crt is missing or empty"),
         (
-            "no authority's certificate",
+            "ca.crt is not PEM",
             with(&|it| it.authorities = b"garbage".to_vec()),
             day_one(),
             "does not chain to a CA in ca.crt",

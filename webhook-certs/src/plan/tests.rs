@@ -73,7 +73,7 @@ fn rotation_publishes_settles_activates_and_retires() {
     assert!(due < saturating_add(day_one(), CA_LIFETIME));
 
     let published = expect_and_apply(&secret, &Step::Publish, due);
-    assert_eq!(published.active(), &first, "the next one does not sign yet");
+    assert_eq!(published.active(), &first, "the next CA should not sign yet");
     assert_eq!(published.bundle.len(), 2);
     let next = published.next().unwrap().clone();
 
@@ -92,7 +92,7 @@ fn rotation_publishes_settles_activates_and_retires() {
 
     let activated = expect_and_apply(&observed, &Step::Activate, settled);
     assert_eq!(activated.active(), &next);
-    assert_eq!(activated.bundle, observed.bundle, "the old one stays trusted, no patch is needed");
+    assert_eq!(activated.bundle, observed.bundle, "activation should not change the bundle");
 
     let retire = saturating_add(settled, LEAF_LIFETIME);
     let wait = Step::Wait { until: retire, reason: WaitReason::Retirement };
@@ -113,11 +113,11 @@ fn any_external_bundle_edit_is_reverted() {
     let mut spaced = secret.bundle_pem();
     spaced.push(b'\n');
     for (what, edit) in [
-        ("emptied", vec![]),
-        ("garbage", b"not a bundle".to_vec()),
-        ("another authority", other.bundle_pem()),
-        ("one more authority", [secret.bundle_pem(), other.bundle_pem()].concat()),
-        ("one more line end", spaced),
+        ("the bundle is empty", vec![]),
+        ("the bundle is not PEM", b"not a bundle".to_vec()),
+        ("the CA is replaced", other.bundle_pem()),
+        ("another CA is appended", [secret.bundle_pem(), other.bundle_pem()].concat()),
+        ("a newline is appended", spaced),
     ] {
         let edited = live_with(|place| if place == 1 { edit.clone() } else { secret.bundle_pem() });
         let expected = Step::PatchBundles { ca_bundle: secret.bundle_pem(), targets: vec![edited[1].entry.clone()] };
@@ -151,10 +151,10 @@ fn unusable_or_excess_cas_are_not_adopted() {
     full.bundle.extend((0..MAX_ADOPTED_CAS).map(|_| created(day_one()).active().certificate().clone()));
     let other = created(day_one()).bundle_pem();
     for (what, secret, bundle) in [
-        ("emptied", &secret, vec![]),
-        ("garbage", &secret, b"not a bundle".to_vec()),
-        ("an expired authority", &secret, expired.bundle_pem()),
-        ("one too many", &full, other),
+        ("the bundle is empty", &secret, vec![]),
+        ("the bundle is not PEM", &secret, b"not a bundle".to_vec()),
+        ("the foreign CA has expired", &secret, expired.bundle_pem()),
+        ("the Secret already has MAX_ADOPTED_CAS retiring CAs", &full, other),
     ] {
         let step = plan(Some(secret), &live_with(|_| bundle.clone()), day_one());
         assert!(matches!(step, Step::PatchBundles { .. }), "{what}: {step:?}");
@@ -234,7 +234,7 @@ fn bundle_without_new_ca_delays_retirement() {
 fn large_foreign_bundle_does_not_fill_secret() {
     let crowd: Vec<u8> = (0..MAX_ADOPTED_CAS + 3).flat_map(|_| created(day_one()).bundle_pem()).collect();
     let Step::Create { keep } = plan(None, &live_with(|_| crowd.clone()), day_one()) else {
-        panic!("not a Create");
+        panic!("expected Step::Create");
     };
     assert_eq!(keep.len(), MAX_ADOPTED_CAS);
 }
@@ -253,8 +253,8 @@ fn invalid_ca_is_replaced_without_settle_time() {
     let secret = created(day_one());
     let validity = secret.active().certificate().validity;
     for (what, now) in [
-        ("expired while no controller ran", saturating_add(validity.not_after, days(30))),
-        ("made by a clock that was ahead", validity.not_before.checked_sub(days(30)).unwrap()),
+        ("the CA expired while no controller ran", saturating_add(validity.not_after, days(30))),
+        ("the CA was generated with a fast clock", validity.not_before.checked_sub(days(30)).unwrap()),
     ] {
         let published = expect_and_apply(&secret, &Step::Publish, now);
         // The new CA is activated as soon as it is trusted, but not before.
@@ -276,7 +276,7 @@ fn stale_next_ca_is_replaced() {
     ] {
         let again = expect_and_apply(&published, &Step::Publish, now);
         assert_ne!(again.next(), Some(&unused));
-        assert!(!again.bundle.contains(unused.certificate()), "it never signed anything");
+        assert!(!again.bundle.contains(unused.certificate()), "the unused CA should be removed from the bundle");
         assert!(again.bundle.contains(secret.active().certificate()));
     }
 }

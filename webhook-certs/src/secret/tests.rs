@@ -10,7 +10,7 @@ fn ca() -> Ca {
     Ca::generate("belay", day_one()).unwrap()
 }
 
-/// Returns a Secret in the middle of a rotation, with a retiring CA and an unknown key.
+/// Returns a Secret in the middle of a rotation, with a retiring CA and an unknown data entry, `note`.
 fn full() -> CaSecret {
     let mut secret = CaSecret::new(ca(), vec![ca().certificate().clone()]);
     let next = ca();
@@ -92,32 +92,32 @@ fn invalid_secret_error_includes_key_problem_and_fix() {
     };
 
     let table: Vec<(&str, Damage, &str)> = vec![
-        ("no bundle", remove("ca.crt"), "the key ca.crt is missing"),
-        ("empty bundle", set("ca.crt", vec![]), "the key ca.crt is missing"),
-        ("bundle is prose", set("ca.crt", b"hello".to_vec()), "no CERTIFICATE block found"),
-        ("bundle is cut off", cut("ca.crt"), "the key ca.crt does not contain valid PEM certificates"),
+        ("ca.crt is missing", remove("ca.crt"), "the key ca.crt is missing"),
+        ("ca.crt is empty", set("ca.crt", vec![]), "the key ca.crt is missing"),
+        ("ca.crt is not PEM", set("ca.crt", b"hello".to_vec()), "no CERTIFICATE block found"),
+        ("ca.crt is truncated", cut("ca.crt"), "the key ca.crt does not contain valid PEM certificates"),
         (
-            "bundle holds a client",
+            "ca.crt contains a client certificate",
             set("ca.crt", client_certificate().to_pem().into_bytes()),
             "the certificate \"CN=a client\" in ca.crt is not a CA certificate",
         ),
         (
-            "bundle lacks the signer",
+            "ca.crt lacks the active CA",
             set("ca.crt", ca().certificate().to_pem().into_bytes()),
             "ca.crt does not include the CA in tls.crt",
         ),
-        ("bundle lacks the next signer", copy("tls.crt", "ca.crt"), "ca.crt does not include the CA in next.crt"),
-        ("no key", remove("tls.key"), "the key tls.crt is set but tls.key is missing"),
-        ("no certificate", remove("tls.crt"), "the key tls.key is set but tls.crt is missing"),
-        ("no next key", remove("next.key"), "the key next.crt is set but next.key is missing"),
-        ("signer is a leaf", set("tls.crt", leaf), "in tls.crt is not a CA certificate"),
-        ("signer is a bundle", copy("ca.crt", "tls.crt"), "the key tls.crt contains 3 certificates"),
-        ("keys swapped", copy("next.key", "tls.key"), "the private key in tls.key does not match"),
-        ("key is a certificate", copy("tls.crt", "tls.key"), "the key tls.key does not contain a valid PEM"),
-        ("key is cut off", cut("next.key"), "the key next.key does not contain a valid PEM private key"),
-        ("key is binary", set("tls.key", vec![0xff]), "the key tls.key does not contain a valid PEM"),
+        ("ca.crt lacks the next CA", copy("tls.crt", "ca.crt"), "ca.crt does not include the CA in next.crt"),
+        ("tls.key is missing", remove("tls.key"), "the key tls.crt is set but tls.key is missing"),
+        ("tls.crt is missing", remove("tls.crt"), "the key tls.key is set but tls.crt is missing"),
+        ("next.key is missing", remove("next.key"), "the key next.crt is set but next.key is missing"),
+        ("tls.crt contains a leaf certificate", set("tls.crt", leaf), "in tls.crt is not a CA certificate"),
+        ("tls.crt contains the whole bundle", copy("ca.crt", "tls.crt"), "the key tls.crt contains 3 certificates"),
+        ("tls.key is a copy of next.key", copy("next.key", "tls.key"), "the private key in tls.key does not match"),
+        ("tls.key contains a certificate", copy("tls.crt", "tls.key"), "the key tls.key does not contain a valid PEM"),
+        ("next.key is truncated", cut("next.key"), "the key next.key does not contain a valid PEM private key"),
+        ("tls.key is not UTF-8", set("tls.key", vec![0xff]), "the key tls.key does not contain a valid PEM"),
         (
-            "next is the active one",
+            "the next CA is the same as the active CA",
             Box::new(|data| {
                 data.insert("next.crt".into(), data["tls.crt"].clone());
                 data.insert("next.key".into(), data["tls.key"].clone());
@@ -125,11 +125,11 @@ fn invalid_secret_error_includes_key_problem_and_fix() {
             "next.crt contains the same certificate as tls.crt",
         ),
         (
-            "a time is prose",
+            "observed-at is not a timestamp",
             set("observed-at", b"yesterday".to_vec()),
             "the key observed-at contains \"yesterday\", which is not an RFC 3339 timestamp; remove",
         ),
-        ("a time is binary", set("observed-at", vec![0xff]), "the key observed-at contains"),
+        ("observed-at is not UTF-8", set("observed-at", vec![0xff]), "the key observed-at contains"),
     ];
     for (name, damage, expected) in table {
         let mut data = full().to_data();

@@ -89,15 +89,15 @@ fn directly_trusted_leaf_needs_no_ca_and_can_be_one() {
     let (other, second) = (ca(day_one()).certificate().to_pem(), SignedDuration::from_secs(1));
     let over = day_one() + LEAF_LIFETIME + second;
     for (what, leaf, name, now, expected) in [
-        ("without usages", usages(&[]), NAME, day_one(), Ok(())),
-        ("for servers among others", usages(&[clients.clone(), servers]), NAME, day_one(), Ok(())),
-        ("for anything", usages(&[ExtendedKeyUsagePurpose::Any]), NAME, day_one(), Ok(())),
-        ("an authority", authority(), NAME, day_one(), Ok(())),
-        ("signed by another", leaf(&ca(day_one()), day_one()).chain()[0].clone(), NAME, day_one(), Ok(())),
-        ("for clients", usages(&[clients]), NAME, day_one(), Err("does not include serverAuth")),
-        ("too early", authority(), NAME, day_one() - second, Err("not yet valid (valid from 2026-03-01T10:00:00Z")),
-        ("too late", authority(), NAME, over, Err("to 2026-03-08T10:00:00Z")),
-        ("for another name", authority(), "x.ns.svc", day_one(), Err("not valid for name")),
+        ("no extended key usage", usages(&[]), NAME, day_one(), Ok(())),
+        ("clientAuth and serverAuth", usages(&[clients.clone(), servers]), NAME, day_one(), Ok(())),
+        ("anyExtendedKeyUsage", usages(&[ExtendedKeyUsagePurpose::Any]), NAME, day_one(), Ok(())),
+        ("the leaf is a CA", authority(), NAME, day_one(), Ok(())),
+        ("the issuer is untrusted", leaf(&ca(day_one()), day_one()).chain()[0].clone(), NAME, day_one(), Ok(())),
+        ("only clientAuth", usages(&[clients]), NAME, day_one(), Err("does not include serverAuth")),
+        ("not valid yet", authority(), NAME, day_one() - second, Err("not yet valid (valid from 2026-03-01T10:00:00Z")),
+        ("the leaf has expired", authority(), NAME, over, Err("to 2026-03-08T10:00:00Z")),
+        ("the DNS name differs", authority(), "x.ns.svc", day_one(), Err("not valid for name")),
     ] {
         let itself = Certificate::from_der(leaf.clone()).unwrap().to_pem();
         for bundle in [itself.clone(), format!("{other}{itself}")] {

@@ -143,8 +143,8 @@ fn replica(place: usize) -> Replica {
 }
 
 impl World {
-    /// Creates a newly installed cluster in its steady state. With `newborns`, each replica has a twin with
-    /// the same view that restarts whenever that view changes.
+    /// Creates a newly installed cluster in its steady state. If `with_restarting_twins` is set, each replica has a
+    /// twin with the same view that restarts whenever that view changes.
     pub(crate) fn started(newborns: bool) -> Self {
         let now: Timestamp = "2026-03-01T10:00:00Z".parse().unwrap();
         let blank = || History(vec![(now, Bundle { pem: vec![], exempt: true })]);
@@ -241,13 +241,13 @@ impl World {
             assert_eq!(bundle.latest().pem, secret.bundle_pem());
         }
         for process in &self.replicas {
-            let leaf = process.replica.served().expect("a replica without a leaf");
+            let leaf = process.replica.served().expect("every replica should serve a leaf");
             assert_eq!(leaf.signer(), secret.active().certificate());
             process.replica.ready(&self.live(&process.view), self.now).unwrap();
         }
     }
 
-    /// Stops every process for `time`, then restarts it.
+    /// Stops every process for `duration`, then restarts it.
     pub(crate) fn simulate_outage(&mut self, time: SignedDuration) {
         self.now += time;
         for (place, process) in self.replicas.iter_mut().enumerate() {
@@ -382,8 +382,8 @@ impl World {
                     }
                     if let Err(error) = verify(leaf.chain(), &seen.pem, NAME, self.now) {
                         panic!(
-                            "{}: replica {place} (newborn: {}) is not trusted by {} at entry {at}, version {version}: \
-                             {error}",
+                            "{}: replica {place} (restarting twin: {}) is not trusted by {} at entry {at}, \
+                             version {version}: {error}",
                             self.now,
                             process.newborn,
                             if seen_by == 0 { "itself".into() } else { format!("API server {seen_by}") },

@@ -147,7 +147,8 @@ const PROPERTY_PREFIXES: [&str; 27] = [
     "pv.kubernetes.io/",
 ];
 
-/// Suffixes of topology keys whose values are locations. Other topology keys, as of local volume drivers, name hosts.
+/// Suffixes of topology keys whose values are locations. The values of other topology keys, such as those of local
+/// volume drivers, are host names.
 const LOCATION_SUFFIXES: [&str; 3] = ["/region", "/zone", "/zone-id"];
 
 /// Keys whose values are object names, even if they look like numbers.
@@ -176,7 +177,7 @@ fn static_pod_name(pod: &Value, names: &mut dyn Rename) -> Option<String> {
     Some(format!("{}-{}", names.name(own), names.name(node)))
 }
 
-/// Replaces the names in the value of `field`, unless the field is in `kept`.
+/// Replaces the names in the value of `field`, unless the field is in `preserved`.
 fn rename_value(value: &mut Value, field: &str, kept: &[&str], names: &mut dyn Rename) {
     match value {
         _ if kept.contains(&field) => {}

@@ -99,7 +99,8 @@ fn part_type(text: &[u8], line: u64) -> Result<TypeMeta, LineError> {
     type_of(text, Syntax::Block).map_err(|wrong| LineError::at(line + wrong.line - 1, Cause::Malformed(wrong.message)))
 }
 
-/// Reads the list items whose dashes are in `column`. With `has_more`, the input must continue after the last item.
+/// Reads the list items whose dashes are in `column`. If `expects_more` is set, the list's `kind` has not been read
+/// yet, so input that ends with an item is truncated.
 fn items(text: &mut Text<'_>, column: usize, list: &mut ListReader<'_>, has_more: bool) -> Result<(), LineError> {
     let mut item = Vec::new();
     while text.byte(column + 1)?.is_some() && is_item(text.rest(), column) {
@@ -140,8 +141,8 @@ fn is_item(line: &[u8], column: usize) -> bool {
         && line.iter().take(column).all(|byte| *byte == b' ')
 }
 
-/// Returns the offset of the first content line from `offset` that is indented by less than `floor`. If `is_list` is
-/// set, list items one column to the left are still part of the block.
+/// Returns the offset of the first content line from `offset` that is indented by less than `min_indent`. If `is_list`
+/// is set, list items one column to the left are still part of the block.
 fn block_end(text: &mut Text<'_>, mut offset: usize, floor: usize, is_list: bool) -> Result<usize, Cause> {
     loop {
         if text.rest().len() <= offset.saturating_add(floor).saturating_add(2) && text.read_more()? {

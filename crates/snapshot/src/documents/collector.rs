@@ -165,7 +165,7 @@ impl<'a> ListReader<'a> {
         read
     }
 
-    /// Finishes the list. `type_` is its final type, which can be empty.
+    /// Finishes the list. `type_meta` is its final type, which can be empty.
     pub(super) fn end(mut self, type_: &TypeMeta) -> Result<(), LineError> {
         self.gathering.record_list_kind(type_);
         if !type_.kind.is_empty() {

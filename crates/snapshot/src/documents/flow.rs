@@ -124,7 +124,7 @@ fn truncated_error(text: &Text<'_>, offset: usize) -> LineError {
     LineError::at(text.line_at(offset), Cause::Truncated("an object"))
 }
 
-/// Returns the first offset from `offset` whose byte is neither whitespace nor in `more`.
+/// Returns the first offset from `offset` whose byte is neither whitespace nor in `also_skip`.
 fn skip_whitespace(text: &mut Text<'_>, mut offset: usize, more: &[u8]) -> Result<usize, Cause> {
     while text.byte(offset)?.is_some_and(|byte| byte.is_ascii_whitespace() || more.contains(&byte)) {
         offset += 1;

@@ -19,7 +19,7 @@ pub(super) struct ReplicaBuilder<'a> {
 }
 
 impl<'a> ReplicaBuilder<'a> {
-    /// Creates a builder for the workload at index `place` in the manifests.
+    /// Creates a builder for the workload at `workload_index` in the manifests.
     pub(super) fn new(workload: &'a Workload, template: &'a Template, place: usize) -> Self {
         let all = (&template.labels, &template.spec, &template.ephemeral, &workload.volume_claim_templates);
         let json = serde_json::to_vec(&all).unwrap_or_default();
@@ -28,7 +28,7 @@ impl<'a> ReplicaBuilder<'a> {
         Self { workload, template, revision: format!("{:016x}", hasher.finish()), size: json.len() as u64 }
     }
 
-    /// Builds the replica with the 0-based index `number`, and its PersistentVolumeClaims.
+    /// Builds the replica with the 0-based `index`, and its PersistentVolumeClaims.
     pub(super) fn replica(&self, number: u64, name: &str) -> (Pod, Vec<PersistentVolumeClaim>) {
         let Self { workload, template, .. } = self;
         let ordinal = workload.first_ordinal + number;

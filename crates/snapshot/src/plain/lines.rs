@@ -50,8 +50,8 @@ impl<'de> Lines<'de> {
         (line, line.bytes().take_while(|byte| *byte == b' ').count())
     }
 
-    /// Skips lines that are indented by `floor` or more and, if `is_list` is set, list items one column to the left.
-    /// Returns the last skipped line that has content.
+    /// Skips lines that are indented by `min_indent` or more and, if `is_list` is set, list items one column to the
+    /// left. Returns the last skipped line that has content.
     pub(super) fn skip(&mut self, floor: usize, is_list: bool) -> &'de str {
         let mut last = "";
         while let Some(says) = block_line_has_content(self.rest.as_bytes(), floor, is_list) {
@@ -63,7 +63,7 @@ impl<'de> Lines<'de> {
         last.trim_ascii_end()
     }
 
-    /// Consumes a literal block scalar that is indented by `floor` or more, including its trailing line feeds.
+    /// Consumes a literal block scalar that is indented by `min_indent` or more, including its trailing line feeds.
     pub(super) fn literal(&mut self, floor: usize) -> String {
         let mut text = String::new();
         let mut column = None;
@@ -85,7 +85,7 @@ impl<'de> Lines<'de> {
     }
 }
 
-/// Returns whether the first line has content, or `None` if it is outside the block that is indented by `floor`.
+/// Returns whether the first line has content, or `None` if it is outside the block that is indented by `min_indent`.
 pub(crate) fn block_line_has_content(text: &[u8], floor: usize, is_list: bool) -> Option<bool> {
     for (column, byte) in text.iter().enumerate() {
         match byte {

@@ -14,9 +14,9 @@ fn newest_version_of_duplicate_object_wins() {
     let old = r#", "labels": {"state": "old"}, "uid": "1", "creationTimestamp": "2026-12-01T00:00:00Z", "resourceVersion": "99""#;
     let new = old.replace("\"old\"", "\"new\"");
     let table = [
-        ("created later", new.replace("12-01T", "12-02T").replace("99", "1"), false),
-        ("of a higher version", new.replace("99", "100"), false),
-        ("read last", new.replace(r#", "resourceVersion": "99""#, ""), true),
+        ("later creationTimestamp", new.replace("12-01T", "12-02T").replace("99", "1"), false),
+        ("higher resourceVersion", new.replace("99", "100"), false),
+        ("no resourceVersion, so the last one read wins", new.replace(r#", "resourceVersion": "99""#, ""), true),
     ];
     for (why, new, is_told) in table {
         let both = [(node("a", old), node("a", &new)), (node("a", &new), node("a", old))];
