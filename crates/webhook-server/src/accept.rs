@@ -17,7 +17,7 @@ use super::Shared;
 /// descriptors. One second is short compared with a client's timeout.
 const BACK_OFF: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(1));
 
-/// Accepts connections until `over` completes. Then accepts the backlog, because dropping the listener would reset it.
+/// Accepts connections until `stop` completes. Then accepts the backlog, because dropping the listener would reset it.
 pub(super) async fn until(
     over: impl Future<Output = ()>,
     listener: &TcpListener,

@@ -179,7 +179,7 @@ async fn shutdown_requested(phase: &mut watch::Receiver<Phase>, at: Phase, activ
     activity.wait_for_first_request().await;
 }
 
-/// Waits until the server reaches phase `at` or a later one. Never completes if the server was dropped.
+/// Waits until the server reaches the `target` phase or a later one. Never completes if the server was dropped.
 async fn reached(phase: &mut watch::Receiver<Phase>, at: Phase) {
     if phase.wait_for(|phase| *phase >= at).await.is_err() {
         std::future::pending::<()>().await;

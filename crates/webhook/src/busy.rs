@@ -1,5 +1,6 @@
 //! `POST /mutate/busy`: adds the initial hints to a new pod, and registers Belay as its eviction responder if the API
-//! server supports responders.
+//! server supports responders. A hint is an annotation or label, such as `safe-to-evict`, that tells other tools
+//! whether they may disrupt the pod.
 //!
 //! The handler only adds missing keys, and only to pods that a busy rule selects. A malformed request is allowed unchanged.
 
@@ -94,7 +95,7 @@ pub(super) fn has_annotation_capacity(meta: &ObjectMeta) -> bool {
     annotations.map(|(key, value)| key.len() + value.len()).sum::<usize>() <= MAX_EXISTING_ANNOTATION_BYTES
 }
 
-/// Builds the patch that adds `marks`. It creates `labels` and `annotations` if they are missing or null.
+/// Builds the patch that adds `hints`. It creates `labels` and `annotations` if they are missing or null.
 fn patch(meta: &ObjectMeta, marks: &BTreeMap<Key, String>) -> Vec<AddOperation> {
     let field = |key: &Key| match key {
         Key::Label(_) => "labels",

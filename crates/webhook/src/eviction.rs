@@ -1,7 +1,8 @@
 //! `POST /validate/eviction`: decides whether a pod can be evicted now.
 //!
-//! [`belay_decide::eviction_reviewed`] defines the checks and their order. This module passes in the replica's cache and in-memory
-//! state. It then updates that state and the metrics, and queues holds for the recorder.
+//! [`belay_decide::eviction`] defines the checks and their order. This module passes in the replica's cache and
+//! in-memory state. It then updates that state and the metrics, and queues holds (denied evictions) for the recorder,
+//! which stores them as EvictionHolds.
 
 use std::time::Duration;
 

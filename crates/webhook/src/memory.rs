@@ -16,7 +16,8 @@ const CAPACITY: usize = 20_000;
 
 /// An entry with an age, which determines the entries to drop when the map is full.
 pub trait Aged: Copy {
-    /// Returns the process uptime at the first eviction request.
+    /// Returns the process uptime that the entry's age is measured from: the first eviction request, or for a `Pace`
+    /// the last one.
     fn first(&self) -> Duration;
 }
 

@@ -276,7 +276,7 @@ const V1: &str = "admission.k8s.io/v1";
 /// Initial buffer capacity. Most responses and patches fit without reallocation.
 pub(super) const INITIAL_CAPACITY: usize = 1024;
 
-/// Appends the raw JSON `before`, and then the serialized `value`.
+/// Appends the raw JSON `prefix`, and then the serialized `value`.
 pub(super) fn append(json: &mut Vec<u8>, before: &str, value: &(impl Serialize + ?Sized)) {
     json.extend_from_slice(before.as_bytes());
     // Strings, numbers and types composed of them always serialize.

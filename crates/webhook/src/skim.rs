@@ -104,7 +104,7 @@ impl<'a> Json<'a> {
         Some(())
     }
 
-    /// Reads an array, and passes each element to `take`.
+    /// Reads an array, and passes each element to `on_element`.
     pub fn list<T: Skim<'a> + Default>(&mut self, mut take: impl FnMut(T)) -> Option<()> {
         self.consume(b"[").then_some(())?;
         let mut is_first = true;
@@ -129,7 +129,7 @@ impl<'a> Json<'a> {
         serde_json::from_slice(self.value()?).ok()
     }
 
-    /// Consumes `word` if it comes next, and returns whether it did.
+    /// Consumes `token` if it comes next, and returns whether it did.
     #[inline]
     fn consume<const N: usize>(&mut self, word: &[u8; N]) -> bool {
         trimmed(self.rest).strip_prefix(word).map(|rest| self.rest = rest).is_some()

@@ -191,15 +191,15 @@ async fn parsable_review_gets_200_regardless_of_content() {
     let webhook = Webhook::new(&testing::config(""));
     let request = |request: Value| json!({"apiVersion": "admission.k8s.io/v1", "request": request}).to_string();
     let table = [
-        ("nothing but a uid", request(json!({"uid": "u"}))),
-        ("nulls", request(json!({"uid": "u", "object": null, "oldObject": null, "userInfo": null, "dryRun": null}))),
+        ("the request has only a uid", request(json!({"uid": "u"}))),
+        ("null fields", request(json!({"uid": "u", "object": null, "oldObject": null, "userInfo": null, "dryRun": null}))),
         ("a string object", request(json!({"uid": "u", "name": "x", "namespace": "default", "object": "text"}))),
-        ("a list for an object", request(json!({"uid": "u", "object": [1, 2, {"a": []}]}))),
-        ("delete options of another shape", request(json!({"uid": "u", "object": {"deleteOptions": 7}}))),
-        ("owners of another shape", request(json!({"uid": "u", "object": {"metadata": {"ownerReferences": {}}}}))),
-        ("a name that is huge", request(json!({"uid": "u", "name": "x".repeat(100_000), "namespace": "default"}))),
+        ("the object is an array", request(json!({"uid": "u", "object": [1, 2, {"a": []}]}))),
+        ("deleteOptions is a number", request(json!({"uid": "u", "object": {"deleteOptions": 7}}))),
+        ("ownerReferences is a map", request(json!({"uid": "u", "object": {"metadata": {"ownerReferences": {}}}}))),
+        ("the name is 100 kB", request(json!({"uid": "u", "name": "x".repeat(100_000), "namespace": "default"}))),
         ("fields of a future version", request(json!({"uid": "u", "novel": {"deep": [[[[1]]]]}}))),
-        ("an unpaired surrogate written as an escape in a field that nobody reads", {
+        ("an unread field contains an escaped surrogate pair", {
             r#"{"request":{"uid":"u","object":{"x":"\ud83d\ude00"}}}"#.to_owned()
         }),
     ];
@@ -217,14 +217,14 @@ async fn invalid_review_gets_400_with_reason() {
     let webhook = Webhook::new(&testing::config(""));
     let deep = format!("{}1{}", "[".repeat(10_000), "]".repeat(10_000));
     let table = [
-        ("no JSON", "application/json", "{".to_owned(), "not an AdmissionReview"),
-        ("empty", "application/json", String::new(), "not an AdmissionReview"),
-        ("a list", "application/json", "[]".to_owned(), "AdmissionReview"),
+        ("truncated JSON", "application/json", "{".to_owned(), "not an AdmissionReview"),
+        ("an empty body", "application/json", String::new(), "not an AdmissionReview"),
+        ("the body is an array", "application/json", "[]".to_owned(), "AdmissionReview"),
         ("no request", "application/json", "{}".to_owned(), "has no request"),
         ("no uid", "application/json", r#"{"request":{}}"#.to_owned(), "uid"),
         ("nested too deep", "application/json", format!(r#"{{"request":{deep}}}"#), "not an AdmissionReview"),
         ("YAML", "application/yaml", EVICTION.to_owned(), "content type"),
-        ("no type", "", EVICTION.to_owned(), "content type"),
+        ("no content type", "", EVICTION.to_owned(), "content type"),
     ];
     for path in [EVICTION_PATH, CANARY_PATH, PODS_PATH, BUSY_PATH, BINDINGS_PATH] {
         for (name, content_type, body, expected) in &table {
@@ -257,14 +257,14 @@ fn unserved_review_is_allowed_with_uid_and_warning() {
 /// Decodes the patch of a response.
 fn decoded(response: &Value) -> Vec<u8> {
     use base64::Engine as _;
-    base64::engine::general_purpose::STANDARD.decode(response["patch"].as_str().expect("a patch")).unwrap()
+    base64::engine::general_purpose::STANDARD.decode(response["patch"].as_str().expect("expected a patch")).unwrap()
 }
 
 /// Returns the pod as the API server would store it after applying the patch.
 fn patched(review: &Value, response: &Value) -> Value {
     let patch: json_patch::Patch = serde_json::from_slice(&decoded(response)).unwrap();
     let mut pod = review["request"]["object"].clone();
-    json_patch::patch(&mut pod, &patch).expect("a refused patch blocks the pod's creation");
+    json_patch::patch(&mut pod, &patch).expect("the patch does not apply, which would block the pod's creation");
     pod
 }
 

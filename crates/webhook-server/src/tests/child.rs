@@ -8,7 +8,7 @@ use super::*;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child as Process, Command};
 
-/// The environment variable that is set in the child process.
+/// The environment variable that is set only in the child process. It makes the test run the server.
 const ROLE: &str = "WEBHOOK_SERVER_TEST_SERVES";
 
 /// The server process. It is killed on drop.
@@ -23,7 +23,7 @@ pub(super) fn is_child() -> bool {
     std::env::var_os(ROLE).is_some()
 }
 
-/// Prints the server's address and CA bundle for the parent, and keeps serving.
+/// Runs in the child. Prints the server's address and CA bundle on one line for the parent, and serves until killed.
 pub(super) async fn serve(server: Running) {
     let bundle = String::from_utf8(server.authority.secret.bundle_pem()).unwrap().replace('\n', "\\n");
     println!("\nLISTENING {} {bundle}", server.address);
@@ -31,7 +31,9 @@ pub(super) async fn serve(server: Running) {
 }
 
 impl Child {
-    /// Runs the test with this full name in a child process, after the shell commands in `after`.
+    /// Runs the test with this full name in a child process, and waits until its server is listening.
+    ///
+    /// `shell_prefix` is empty, or is a shell command to run first, followed by `&&`, such as `ulimit -n 40 &&`.
     pub(super) async fn start(test: &str, after: &str) -> Self {
         let mut process = Command::new("sh")
             .args(["-c", &format!("{after} exec \"$0\" --exact \"$1\" --nocapture")])
@@ -45,7 +47,7 @@ impl Child {
             .unwrap();
         let mut lines = BufReader::new(process.stdout.take().unwrap()).lines();
         loop {
-            let line = lines.next_line().await.unwrap().expect("the server did not start");
+            let line = lines.next_line().await.unwrap().expect("the child process exited before printing LISTENING");
             if let Some((_, said)) = line.split_once("LISTENING ") {
                 let (address, bundle) = said.split_once(' ').unwrap();
                 let connector = trusting(bundle.replace("\\n", "\n").as_bytes(), "http/1.1");
@@ -55,7 +57,7 @@ impl Child {
     }
 
     pub(super) fn pid(&self) -> u32 {
-        self.process.id().expect("it runs")
+        self.process.id().expect("the child process has already exited")
     }
 
     /// Returns a field of `/proc/PID/status` in MiB.
@@ -71,6 +73,7 @@ impl Child {
         client_over(connect(self.address, &self.connector).await.unwrap(), "http/1.1").await
     }
 
+    /// Kills the child process and waits for it to exit.
     pub(super) async fn end(mut self) {
         self.process.kill().await.unwrap();
     }

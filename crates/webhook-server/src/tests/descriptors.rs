@@ -29,7 +29,7 @@ async fn a_server_out_of_descriptors_does_not_spin_and_recovers() {
     let before = cpu_seconds(server.pid());
     tokio::time::sleep(Duration::from_secs(1)).await;
     let used = cpu_seconds(server.pid()) - before;
-    assert!(used < 0.3, "{used} s of a core in one second");
+    assert!(used < 0.3, "the server used {used} s of CPU time in one second, so it is spinning");
 
     // The server recovers once descriptors are free.
     drop(connections);

@@ -10,7 +10,7 @@ async fn closed(stream: &mut (impl tokio::io::AsyncRead + Unpin)) -> Duration {
     let started = Instant::now();
     let mut rest = Vec::new();
     // Both an error and EOF mean that the connection is closed.
-    let _ = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut rest)).await.expect("never closed");
+    let _ = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut rest)).await.expect("the connection stayed open");
     started.elapsed()
 }
 
@@ -23,7 +23,7 @@ async fn stalled_handshake_times_out() {
         let mut stream = TcpStream::connect(server.address).await.unwrap();
         stream.write_all(beginning).await.unwrap();
         let took = closed(&mut stream).await;
-        assert!(took >= limit / 2, "{took:?}");
+        assert!(took >= limit / 2, "the connection was closed too early, after {took:?}");
         assert_eq!(server.telemetry.handshake_failure_count("Timeout"), count as u64 + 1);
     }
     assert_eq!(server.http1().await.post("/size", "x").await.unwrap().text, "1");
@@ -38,13 +38,13 @@ async fn handshake_failures_are_counted_by_reason() {
     eventually("a refused certificate is counted", || count("PeerRefused") == 1).await;
 
     drop(TcpStream::connect(server.address).await.unwrap());
-    eventually("a peer that goes away is counted", || count("PeerClosed") == 1).await;
+    eventually("a peer that disconnects is counted", || count("PeerClosed") == 1).await;
 
     let mut plain = TcpStream::connect(server.address).await.unwrap();
     plain.write_all(b"GET / HTTP/1.1\r\nhost: w\r\n\r\n").await.unwrap();
     closed(&mut plain).await;
     eventually("plain HTTP is counted", || count("Protocol") == 1).await;
-    eventually("all are gone", || server.telemetry.open_connections() == 0).await;
+    eventually("all connections are closed", || server.telemetry.open_connections() == 0).await;
 }
 
 #[tokio::test]
@@ -73,7 +73,7 @@ async fn head_timeout_closes_slow_but_not_idle_connections() {
             () = drip => unreachable!(),
         }
     };
-    assert!(took >= limit / 2 && took < PATIENCE / 2, "{took:?}");
+    assert!(took >= limit / 2 && took < PATIENCE / 2, "expected a close near the head timeout, but it took {took:?}");
     assert_eq!(idle.post("/size", "xx").await.unwrap().text, "2");
 }
 
@@ -141,7 +141,7 @@ async fn overload_calls_fallback_and_in_flight_request_completes() {
     release.notify_one();
     assert_eq!(first.await.unwrap().unwrap().text, "served");
     for mut client in server.clients().await {
-        assert_eq!(client.post("/size", "x").await.unwrap().text, "1", "there is room again");
+        assert_eq!(client.post("/size", "x").await.unwrap().text, "1", "requests must be served after the overload");
     }
 }
 
@@ -164,7 +164,7 @@ async fn stalled_body_returns_408() {
     let mut stream = server.tls("http/1.1").await.unwrap();
     stream.write_all(b"POST /size HTTP/1.1\r\nhost: w\r\ncontent-length: 10\r\n\r\nx").await.unwrap();
     let mut text = String::new();
-    let _ = tokio::time::timeout(PATIENCE, stream.read_to_string(&mut text)).await.expect("never answered");
+    let _ = tokio::time::timeout(PATIENCE, stream.read_to_string(&mut text)).await.expect("the server did not respond");
     assert!(text.starts_with("HTTP/1.1 408 "), "{text}");
     assert_eq!(server.telemetry.unserved_count("SlowBody"), 1);
 }

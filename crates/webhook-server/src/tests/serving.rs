@@ -11,7 +11,7 @@ async fn a_connection_serves_many_requests() {
         for size in [0, 1, 8_192, 100_000, 3 << 20] {
             let got = client.post("/size", vec![b'x'; size]).await.unwrap();
             assert_eq!((got.status, got.version, got.text), (StatusCode::OK, version, size.to_string()));
-            assert_eq!(got.headers.get(header::CONNECTION), None, "a connection that may be used again");
+            assert_eq!(got.headers.get(header::CONNECTION), None, "the server must keep the connection open");
         }
     }
     assert_eq!(server.telemetry.open_connections(), 2);
@@ -19,6 +19,7 @@ async fn a_connection_serves_many_requests() {
 
 #[tokio::test]
 async fn requests_share_one_http2_connection_at_the_same_time() {
+    // No handler responds until all 20 requests have arrived, so they must be in flight concurrently.
     let all_here = Arc::new(tokio::sync::Barrier::new(20));
     let router = Router::new().route(
         "/meet",
@@ -72,14 +73,15 @@ async fn body_limit_applies_to_chunked_bodies() {
         while !text.ends_with(answer) {
             let mut piece = [0; 1024];
             let size = stream.read(&mut piece).await.unwrap();
-            assert!(size > 0, "{text}");
+            assert!(size > 0, "the connection closed before the response was complete: {text}");
             text.push_str(str::from_utf8(&piece[..size]).unwrap());
         }
         assert!(text.starts_with(&format!("HTTP/1.1 {status}")), "{text}");
     }
 }
 
-/// Returns a router whose handler keeps its body until `release` is notified.
+/// Returns a router whose `/keep` handler notifies `entered`, then holds its request body in memory until `release` is
+/// notified.
 fn body_holding_router(entered: &Arc<Notify>, release: &Arc<Notify>) -> Router {
     let (entered, release) = (Arc::clone(entered), Arc::clone(release));
     sizes().route(
@@ -108,11 +110,11 @@ async fn body_over_budget_waits_on_http1_and_fails_on_http2() {
     let second = second.post("/size", large.clone());
     let mut second = Box::pin(second);
     tokio::select! {
-        _ = &mut second => panic!("there was room"),
+        _ = &mut second => panic!("the second large body was served although the body budget was exhausted"),
         () = tokio::time::sleep(Duration::from_millis(200)) => {}
     }
     for mut client in server.clients().await {
-        assert_eq!(client.post("/size", "x").await.unwrap().text, "1", "a small one is not held back");
+        assert_eq!(client.post("/size", "x").await.unwrap().text, "1", "a small body must not wait for the budget");
     }
     release.notify_one();
     assert_eq!(first.await.unwrap(), "kept");
@@ -136,7 +138,7 @@ async fn connections_beyond_the_limit_wait_for_their_turn() {
     let third = async { server.http1().await.post("/size", "xx").await.unwrap().text };
     let mut third = Box::pin(third);
     tokio::select! {
-        _ = &mut third => panic!("a third connection was served"),
+        _ = &mut third => panic!("a third connection was served although max_connections is 2"),
         () = tokio::time::sleep(Duration::from_millis(200)) => {}
     }
     assert_eq!(server.telemetry.open_connections(), 2);

@@ -100,7 +100,7 @@ async fn linger_sends_goaway_and_loses_no_http2_request() {
             }
         }
     };
-    tokio::time::timeout(PATIENCE, refused).await.expect("no GOAWAY");
+    tokio::time::timeout(PATIENCE, refused).await.expect("the server sent no GOAWAY");
     gate.release.notify_one();
     assert_eq!(waiting.await.unwrap().unwrap().text, "served");
 
@@ -135,7 +135,7 @@ async fn idle_connections_close_after_linger_and_server_returns() {
     let drained = server.ended().await;
     assert_eq!(drained, ShutdownReport { aborted_connections: 0, aborted_requests: 0 });
     let took = asked.elapsed();
-    assert!(took >= quick().linger && took < PATIENCE / 2, "{took:?}");
+    assert!(took >= quick().linger && took < PATIENCE / 2, "expected to stop just after the linger, took {took:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -200,6 +200,6 @@ async fn a_termination_under_load_fails_no_request() {
         "{answered} requests on {connections} connections, {} of them after termination, 0 failed",
         answered - before
     );
-    assert_eq!(answered, handled.load(Ordering::Relaxed), "each request that was handled is answered");
+    assert_eq!(answered, handled.load(Ordering::Relaxed), "every handled request must get its response");
     assert!(connections > 8, "no client was asked to reconnect during shutdown");
 }

@@ -132,7 +132,7 @@ impl Running {
     }
 
     async fn ended(self) -> ShutdownReport {
-        tokio::time::timeout(PATIENCE, self.task).await.expect("the server does not end").unwrap()
+        tokio::time::timeout(PATIENCE, self.task).await.expect("the server did not shut down").unwrap()
     }
 }
 
@@ -142,7 +142,7 @@ async fn connect(address: SocketAddr, connector: &TlsConnector) -> std::io::Resu
         stream.set_nodelay(true)?;
         connector.connect(ServerName::try_from(NAME).unwrap(), stream).await
     };
-    tokio::time::timeout(PATIENCE, connected).await.expect("neither connected nor refused")
+    tokio::time::timeout(PATIENCE, connected).await.expect("timed out connecting to the server")
 }
 
 async fn client_over(stream: TlsStream<TcpStream>, protocol: &str) -> Client {
@@ -194,7 +194,7 @@ impl Client {
             };
             read(response).await
         };
-        tokio::time::timeout(PATIENCE, answered).await.expect("neither an answer nor an error")
+        tokio::time::timeout(PATIENCE, answered).await.expect("timed out waiting for a response")
     }
 
     /// Returns whether the connection accepts another request, as a connection pool checks before reusing it.
@@ -205,14 +205,14 @@ impl Client {
                 Self::Http2(sender) => sender.ready().await.is_ok(),
             }
         };
-        tokio::time::timeout(PATIENCE, ready).await.expect("neither ready nor closed")
+        tokio::time::timeout(PATIENCE, ready).await.expect("the connection neither became ready nor closed")
     }
 
     /// Returns another sender on the same HTTP/2 connection.
     fn sibling(&self) -> Self {
         match self {
             Self::Http2(sender) => Self::Http2(sender.clone()),
-            Self::Http1(_) => panic!("HTTP/1.1 has one request at a time"),
+            Self::Http1(_) => panic!("an HTTP/1.1 connection cannot have concurrent senders"),
         }
     }
 }

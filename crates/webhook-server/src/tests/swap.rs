@@ -45,5 +45,5 @@ async fn swapping_the_certificate_under_load_fails_no_request() {
     }
     let (handshakes, requests) = (handshakes.load(Ordering::Relaxed), requests.load(Ordering::Relaxed));
     println!("{SWAPS} swaps, {handshakes} handshakes with {} leaves, {requests} requests, 0 failed", leaves.len());
-    assert!(leaves.len() > SWAPS / 10, "{} leaves were seen", leaves.len());
+    assert!(leaves.len() > SWAPS / 10, "clients saw only {} distinct certificates", leaves.len());
 }

@@ -33,7 +33,7 @@ fn issue(folder: &TempDir, authority: &Authority, name: &str) {
     folder.write("ca.crt", &authority.pem());
 }
 
-/// Creates a replica that reads `folder`, with one webhook entry that trusts the CA `trusted`.
+/// Creates a replica that reads `directory`, with one webhook entry that trusts the CA `trusted`.
 fn replica(folder: &TempDir, trusted: &Authority) -> (ServingLeaf, Arc<CertResolver>) {
     let entry = Entry { kind: ConfigKind::Validating, config: "belay".into(), webhook: "eviction.belay.dev".into() };
     let trust = Trust::with_bundles(vec![LiveCaBundle { entry, ca_bundle: trusted.pem().into_bytes() }]);
@@ -105,16 +105,16 @@ fn refresh_error_reports_its_effect() {
     let (folder, ours) = (TempDir::new(), authority());
     let (leaf, resolver) = replica(&folder, &ours);
     leaf.tick(&resolver, at(0));
-    assert_eq!(effect(&leaf), Some(Effect::NoCertificate), "no file");
+    assert_eq!(effect(&leaf), Some(Effect::NoCertificate), "the certificate files do not exist yet");
     issue(&folder, &ours, "elsewhere.svc");
     leaf.tick(&resolver, at(10));
-    assert_eq!(effect(&leaf), Some(Effect::NoCertificate), "another name");
+    assert_eq!(effect(&leaf), Some(Effect::NoCertificate), "the certificate is for another DNS name");
     issue(&folder, &ours, NAME);
     leaf.tick(&resolver, at(20));
     assert_eq!(effect(&leaf), None);
     std::fs::remove_file(folder.path().join("tls.key")).unwrap();
     leaf.tick(&resolver, at(30));
-    assert_eq!(effect(&leaf), Some(Effect::NotRenewed), "a file is gone");
+    assert_eq!(effect(&leaf), Some(Effect::NotRenewed), "tls.key was deleted");
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn last_valid_ca_signs_while_secret_is_invalid() {
     let before = end();
     leaf.tick(&resolver, at(week));
     assert_eq!(effect(&leaf), Some(Effect::LastValidCa));
-    assert!(end() > before, "it is renewed");
+    assert!(end() > before, "the certificate was not renewed");
     // The CA has expired.
     leaf.tick(&resolver, at(60 * week));
     assert_eq!(effect(&leaf), Some(Effect::NotRenewed));

@@ -18,8 +18,8 @@ fn eviction_bodies_of_all_clients_are_parsed() {
             None,
         ),
         ("Karpenter sends the UID", r#"{"deleteOptions":{"preconditions":{"uid":"u-1"}}}"#, false, Some("u-1")),
-        ("an empty list is no dry run", r#"{"deleteOptions":{"dryRun":[]}}"#, false, None),
-        ("nulls", r#"{"metadata":null,"deleteOptions":null}"#, false, None),
+        ("an empty dryRun list is not a dry run", r#"{"deleteOptions":{"dryRun":[]}}"#, false, None),
+        ("metadata and deleteOptions are null", r#"{"metadata":null,"deleteOptions":null}"#, false, None),
     ];
     for (name, body, dry_run, uid) in table {
         let eviction: Eviction<'_> = serde_json::from_str(body).expect(name);
@@ -43,7 +43,7 @@ fn skimmed_review_matches_serde_json() {
     let read: Review<'_> = serde_json::from_str(text).unwrap();
     let skimmed: Review<'_> = Review::parse_with_object(text.as_bytes()).unwrap();
     assert_eq!(format!("{skimmed:?}"), format!("{read:?}"));
-    assert!(!format!("{read:?}").contains("None"), "it has all fields: {read:?}");
+    assert!(!format!("{read:?}").contains("None"), "the fixture must set every field: {read:?}");
 }
 
 #[test]

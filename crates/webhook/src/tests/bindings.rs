@@ -156,14 +156,14 @@ impl Fixture {
     }
 
     fn rank(&self, node: &str) -> i32 {
-        self.costs.read(|cluster| cluster.ranking().rank_of(node)).expect("it has a rank")
+        self.costs.read(|cluster| cluster.ranking().rank_of(node)).expect("the node has no rank")
     }
 
     /// Returns the number of pods that got a cost at bind time.
     fn stamps(&self) -> String {
         let text = self.webhook.handlers.metrics.encode().unwrap();
         let line = text.lines().find_map(|line| line.strip_prefix("belay_deletion_cost_stamps_total "));
-        line.expect("counted from the start").to_owned()
+        line.expect("the counter must be exported from startup").to_owned()
     }
 }
 
@@ -189,7 +189,7 @@ async fn cost_and_ownership_record_are_added_to_binding() {
             expected["metadata"]["annotations"] = written.into();
             // A concurrent update of the pod makes the bind fail instead of being overwritten.
             expected["metadata"]["resourceVersion"] = json!("1");
-            assert_eq!(patched(&review, &response), expected, "{name}, and nothing else: {annotations:?}");
+            assert_eq!(patched(&review, &response), expected, "node {name}, existing annotations {annotations:?}");
             assert_eq!((stage.api_requests(), stage.stamps()), (vec![POD.to_owned()], "1".to_owned()));
         }
     }
@@ -347,22 +347,22 @@ async fn binding_is_not_patched_if_unsynced_or_disabled() {
     assert_eq!(
         (stage.bind(&bind("web-1", "n1")).await, stage.api_requests().len()),
         (None, 0),
-        "one cache is not filled"
+        "the node cache has not synced"
     );
     empty.mark_absent();
-    assert!(stage.bind(&bind("web-1", "n1")).await.is_some(), "all are");
+    assert!(stage.bind(&bind("web-1", "n1")).await.is_some(), "expected a cost once all caches have synced");
     stage.api_requests();
     Arc::get_mut(&mut stage.webhook.handlers).unwrap().bindings = None;
-    assert_eq!((stage.bind(&bind("web-1", "n1")).await, stage.api_requests().len()), (None, 0), "costs are off");
+    assert_eq!((stage.bind(&bind("web-1", "n1")).await, stage.api_requests().len()), (None, 0), "costs are disabled");
 }
 
 #[tokio::test]
 async fn api_server_error_does_not_block_binding() {
     let failing = [
-        ("overloaded", Reply::Status(429, "too many requests"), true),
-        ("broken", Reply::Status(500, "etcdserver: leader changed"), true),
-        ("forbidden", Reply::Status(403, "pods is forbidden"), true),
-        ("gone", Reply::Status(404, "pods \"web-1\" not found"), false),
+        ("the API server is overloaded", Reply::Status(429, "too many requests"), true),
+        ("the API server fails", Reply::Status(500, "etcdserver: leader changed"), true),
+        ("the read is forbidden", Reply::Status(403, "pods is forbidden"), true),
+        ("the pod was deleted", Reply::Status(404, "pods \"web-1\" not found"), false),
         ("malformed response", Reply::Json(json!({"metadata": []})), true),
     ];
     for (name, reply, is_rested) in failing {
@@ -375,13 +375,13 @@ async fn api_server_error_does_not_block_binding() {
             assert_eq!(
                 (stage.bind(&bind("web-1", "n1")).await, stage.api_requests().len()),
                 (None, 0),
-                "{name}: backs off"
+                "{name}: expected no read during the backoff"
             );
             tokio::time::pause();
             tokio::time::advance(Duration::from_secs(5)).await;
             tokio::time::resume();
         }
-        assert!(stage.bind(&bind("web-1", "n1")).await.is_some(), "{name}: recovers");
+        assert!(stage.bind(&bind("web-1", "n1")).await.is_some(), "{name}: expected a cost once reads succeed");
     }
 }
 
@@ -397,7 +397,7 @@ async fn slow_or_unavailable_api_server_does_not_block_binding() {
         stage
     };
     let bound = tokio::time::timeout(Duration::from_secs(20), silent.bind(&bind("web-1", "n1"))).await;
-    assert_eq!((bound, silent.api_requests().len()), (Ok(None), 1), "slow");
+    assert_eq!((bound, silent.api_requests().len()), (Ok(None), 1), "the API server does not respond");
 
     let mut away = stage().await;
     away.cache_pod(&pod("web", "web-1"));
@@ -407,9 +407,9 @@ async fn slow_or_unavailable_api_server_does_not_block_binding() {
     let client = kube::Client::try_from(kube::Config::new(format!("http://{address}").parse().unwrap())).unwrap();
     Arc::get_mut(&mut away.webhook.handlers).unwrap().live = Some(LiveReader::new(client, Resources::default()));
     let bound = tokio::time::timeout(Duration::from_secs(20), away.bind(&bind("web-1", "n1"))).await;
-    assert_eq!(bound, Ok(None), "not there");
+    assert_eq!(bound, Ok(None), "the API server refuses connections");
     Arc::get_mut(&mut away.webhook.handlers).unwrap().live = None;
-    assert_eq!(away.bind(&bind("web-1", "n1")).await, None, "none at all");
+    assert_eq!(away.bind(&bind("web-1", "n1")).await, None, "no API server is configured");
 }
 
 #[tokio::test]
@@ -418,11 +418,11 @@ async fn dry_run_gets_a_cost_without_side_effects() {
     stage.store(pod("level", "web-1"));
     stage.store(pod("level", "web-2"));
     let dry = merged(bind("web-1", "n1"), &json!({"request": {"dryRun": true}}));
-    let first = stage.bind(&dry).await.expect("it is to be spread");
+    let first = stage.bind(&dry).await.expect("a pod with a spread constraint must get a cost");
     assert_eq!(stage.bind(&dry).await, Some(first));
     assert_eq!(stage.bind(&bind("web-2", "n1")).await, Some(first), "the dry run has no effect");
     assert_eq!(stage.stamps(), "1");
-    assert!(stage.bind(&bind("web-1", "n1")).await.unwrap() < first, "that one counts");
+    assert!(stage.bind(&bind("web-1", "n1")).await.unwrap() < first, "a real bind must lower the next pod's cost");
     assert_eq!(stage.stamps(), "2");
 }
 

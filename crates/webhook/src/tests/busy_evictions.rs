@@ -184,7 +184,7 @@ impl Webhook {
         let counted = match counted.as_slice() {
             [line] => line.replace("decision=\"", "").replace("\",reason=\"", " "),
             [] => "uncounted".to_owned(),
-            more => panic!("one answer is counted once: {more:?}"),
+            more => panic!("one review changed several counters: {more:?}"),
         };
         let (decision, _) = counted.split_once('"').unwrap_or((&counted, ""));
         let is_held = decision.starts_with("Hold");

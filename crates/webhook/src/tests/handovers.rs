@@ -76,7 +76,7 @@ async fn retry_updates_last_requested_at_even_after_release() {
     let mut other: Value = serde_json::from_str(EVICTION).unwrap();
     other["request"]["object"]["deleteOptions"]["preconditions"] = json!({"uid": "of another pod of that name"});
     webhook.review(EVICTION_PATH, other.to_string()).await;
-    assert!(!is_update_queued(&mut webhook), "another pod was meant");
+    assert!(!is_update_queued(&mut webhook), "an eviction for another pod UID must not update the hold");
 }
 
 #[tokio::test]
@@ -129,13 +129,13 @@ async fn new_pod_avoids_node_of_held_pod_during_handover() {
 
     let mut empty = review.clone();
     empty["request"]["object"].as_object_mut().unwrap().remove("spec");
-    assert!(webhook.review(PODS_PATH, empty.to_string()).await["patch"].is_null(), "there is nothing to add to");
+    assert!(webhook.review(PODS_PATH, empty.to_string()).await["patch"].is_null(), "patched a pod without a spec");
     let mut mirror = review.clone();
     mirror["request"]["object"]["metadata"]["annotations"] = json!({"kubernetes.io/config.mirror": "x"});
-    assert!(webhook.review(PODS_PATH, mirror.to_string()).await["patch"].is_null(), "mirror pods are left alone");
+    assert!(webhook.review(PODS_PATH, mirror.to_string()).await["patch"].is_null(), "patched a mirror pod");
     let mut placed = review.clone();
     placed["request"]["object"]["spec"]["nodeName"] = json!("node-1");
-    assert!(webhook.review(PODS_PATH, placed.to_string()).await["patch"].is_null(), "a placed pod cannot avoid");
+    assert!(webhook.review(PODS_PATH, placed.to_string()).await["patch"].is_null(), "patched a pod with a nodeName");
 }
 
 /// Generates arbitrary JSON, biased toward the keys of an affinity.

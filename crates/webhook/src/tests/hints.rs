@@ -53,7 +53,7 @@ impl Webhook {
     fn stamped(&self) -> String {
         let text = self.handlers.metrics.encode().unwrap();
         let line = text.lines().find_map(|line| line.strip_prefix("belay_pods_stamped_total "));
-        line.expect("counted from the start").to_owned()
+        line.expect("the counter must be exported from startup").to_owned()
     }
 }
 
@@ -86,7 +86,7 @@ async fn new_pod_is_marked_safe_to_evict() {
     assert_eq!((&response["allowed"], &response["patchType"]), (&json!(true), &json!("JSONPatch")));
     let mut expected = review["request"]["object"].clone();
     expected["metadata"]["annotations"] = json!({SAFE: "true", MANAGED: format!("{{\"{SAFE}\":\"true\"}}")});
-    assert_eq!(patched(&review, &response), expected, "and nothing else");
+    assert_eq!(patched(&review, &response), expected, "the patch must add only these annotations");
     assert_eq!(webhook.stamped(), "1");
 }
 
@@ -120,7 +120,7 @@ async fn new_pod_of_busy_owner_gets_busy_hints() {
     assert_eq!(without_record, written);
     let mut recorded = written;
     recorded["label:belay.dev/busy"] = json!("true");
-    assert_eq!(serde_json::from_str::<Value>(record.as_str().unwrap()).unwrap(), recorded, "the record names each");
+    assert_eq!(serde_json::from_str::<Value>(record.as_str().unwrap()).unwrap(), recorded, "every hint is recorded");
 }
 
 #[tokio::test]
@@ -192,11 +192,11 @@ async fn ineligible_pods_are_allowed_unchanged() {
     let in_namespace = |namespace: &str| creation(|request| request["namespace"] = json!(namespace));
     let annotated = |key: &str| creation_with_metadata(Some(json!({"app": "rec"})), Some(json!({key: "{}"})));
     let table = [
-        ("one that no rule selects", labelled(json!({"app": "web"}))),
-        ("one in a namespace that its rule is not for", in_namespace("other")),
-        ("one in kube-system", in_namespace("kube-system")),
-        ("one in Belay's own namespace", in_namespace("belay-system")),
-        ("one in an excluded namespace", in_namespace("ours")),
+        ("no rule selects the pod", labelled(json!({"app": "web"}))),
+        ("the rule does not list the pod's namespace", in_namespace("other")),
+        ("a pod in kube-system", in_namespace("kube-system")),
+        ("a pod in Belay's namespace", in_namespace("belay-system")),
+        ("a pod in an excluded namespace", in_namespace("ours")),
         ("the mirror of a static pod", annotated("kubernetes.io/config.mirror")),
         ("an existing ownership record", annotated(MANAGED)),
         ("neither name nor generateName", creation(|request| request["object"] = json!({"metadata": {}}))),
@@ -217,7 +217,7 @@ async fn ineligible_pods_are_allowed_unchanged() {
     }
     assert_eq!(webhook.stamped(), "0");
     let off = Webhook::new(&testing::config(""));
-    assert!(off.review(BUSY_PATH, CREATION).await["patch"].is_null(), "without rules");
+    assert!(off.review(BUSY_PATH, CREATION).await["patch"].is_null(), "patched a pod although no busy rules exist");
     let named_inside = creation(|request| drop(request.as_object_mut().unwrap().remove("namespace")));
     let response = webhook.review(BUSY_PATH, named_inside.to_string()).await;
     assert!(response["patch"].is_string(), "the pod's namespace is used if the request has none");
@@ -240,7 +240,7 @@ async fn pod_at_annotation_size_limit_is_allowed_unchanged() {
         creation_with_metadata(Some(json!({"app": "sleeping"})), Some(json!({"a": "x".repeat(bytes - 1)})))
     };
     for (name, bytes, is_stamped) in
-        [("half", 128 << 10, true), ("nearly all of it", (256 << 10) - 100, false), ("all of it", 256 << 10, false)]
+        [("half full", 128 << 10, true), ("nearly full", (256 << 10) - 100, false), ("full", 256 << 10, false)]
     {
         let review = filled(bytes);
         let response = webhook.review(BUSY_PATH, review.to_string()).await;
@@ -310,7 +310,7 @@ fn only_adds(object: &Value, response: &Value) -> Result<(), String> {
     for operation in operations {
         let path = operation["path"].as_str().unwrap();
         if operation["op"] != "add" || object.pointer(path).is_some_and(|present| !present.is_null()) {
-            return Err(format!("{operation} takes something away from {object}"));
+            return Err(format!("{operation} overwrites or removes a value in {object}"));
         }
         let one: json_patch::Patch = serde_json::from_value(json!([operation])).unwrap();
         json_patch::patch(&mut object, &one).map_err(|error| format!("{operation} fails on {object}: {error}"))?;

@@ -38,7 +38,7 @@ impl Webhook {
     fn responders_added(&self) -> String {
         let text = self.handlers.metrics.encode().unwrap();
         let line = text.lines().find_map(|line| line.strip_prefix("belay_pods_given_responder_total "));
-        line.expect("counted from the start").to_owned()
+        line.expect("the counter must be exported from startup").to_owned()
     }
 
     /// Posts the review and returns the pod as it would be created.
@@ -66,17 +66,17 @@ async fn protected_pod_gets_responder_entry() {
     let review = web_pod_creation(|_| {});
     let mut expected = review["request"]["object"].clone();
     expected["spec"]["evictionResponders"] = json!([entry()]);
-    assert_eq!(webhook.created(PODS_PATH, &review).await, expected, "and nothing else");
+    assert_eq!(webhook.created(PODS_PATH, &review).await, expected, "the patch must add only the responder entry");
     assert_eq!(webhook.responders_added(), "1");
 
     let dry = web_pod_creation(|request| request["dryRun"] = json!(true));
-    assert_eq!(webhook.created(PODS_PATH, &dry).await, expected, "a dry run shows what would be");
+    assert_eq!(webhook.created(PODS_PATH, &dry).await, expected, "a dry run must get the same patch");
     assert_eq!(webhook.responders_added(), "1");
 
     webhook.cache_handover_hold();
     let steered = webhook.created(PODS_PATH, &review).await;
     assert_eq!(steered["spec"]["evictionResponders"], json!([entry()]));
-    assert!(steered["spec"]["affinity"]["nodeAffinity"].is_object(), "both: {steered}");
+    assert!(steered["spec"]["affinity"]["nodeAffinity"].is_object(), "expected a node affinity too: {steered}");
 }
 
 #[tokio::test]
@@ -88,7 +88,7 @@ async fn pod_selected_by_rule_gets_responder_entry_once() {
     assert!(created["metadata"]["annotations"]["belay.dev/managed"].is_string(), "{created}");
     let mut again = review.clone();
     again["request"]["object"] = created.clone();
-    assert_eq!(webhook.created(BUSY_PATH, &again).await, created, "asked again");
+    assert_eq!(webhook.created(BUSY_PATH, &again).await, created, "a reinvocation must add nothing");
     assert_eq!(webhook.responders_added(), "1");
 }
 
@@ -105,7 +105,7 @@ async fn other_pods_get_no_responder_entry() {
     let table: [(&str, &str, Value); 8] = [
         ("a mirror pod", "", web_pod_creation(mirror)),
         ("a pod of a PodGroup", "", web_pod_creation(grouped)),
-        ("a pod that names ten others", "", web_pod_creation(full)),
+        ("a pod that already has ten responders", "", web_pod_creation(full)),
         ("a pod of a Deployment of another namespace", "", web_pod_creation(elsewhere)),
         ("a pod of another Deployment", "", serde_json::from_str(CREATION).unwrap()),
         (
@@ -113,8 +113,8 @@ async fn other_pods_get_no_responder_entry() {
             "",
             web_pod_creation(|request| request["object"]["metadata"]["ownerReferences"] = json!([])),
         ),
-        ("in an excluded namespace", excluded, web_pod_creation(|_| {})),
-        ("with the hold off", "evictionHold: {enabled: false}\n", web_pod_creation(|_| {})),
+        ("a pod in an excluded namespace", excluded, web_pod_creation(|_| {})),
+        ("eviction holds are disabled", "evictionHold: {enabled: false}\n", web_pod_creation(|_| {})),
     ];
     for (name, config, review) in table {
         let created = protecting(config).created(PODS_PATH, &review).await;
@@ -133,7 +133,7 @@ async fn other_pods_get_no_responder_entry() {
             }),
         ),
         (
-            "in an excluded namespace",
+            "a pod in an excluded namespace",
             serde_json::from_str::<Value>(CREATION).map(|mut review| {
                 review["request"]["namespace"] = json!("kube-system");
                 review

@@ -18,14 +18,14 @@ async fn a_burst_of_binds_needs_no_write_afterwards() {
         let binds = names.iter().zip(nodes.into_iter().cycle()).map(|(name, node)| {
             let (stage, name) = (Arc::clone(&stage), name.clone());
             tokio::spawn(async move {
-                let value = stage.bind(&bind(&name, node)).await.expect("it is to be spread");
+                let value = stage.bind(&bind(&name, node)).await.expect("a pod with a spread constraint needs a cost");
                 (name, node, value)
             })
         });
         let bound = futures::future::try_join_all(binds).await.unwrap();
         let values: BTreeSet<_> = bound.iter().map(|(_, _, value)| *value).collect();
         assert_eq!(values.len(), 30, "each position in each zone has a distinct cost: {bound:?}");
-        assert_eq!((stage.api_requests().len(), stage.stamps()), (30, "30".to_owned()), "one small read for each");
+        assert_eq!((stage.api_requests().len(), stage.stamps()), (30, "30".to_owned()), "expected one read per bind");
 
         // The controller must agree with the costs.
         let mut controller = Cluster::new(belay_decide::cost::Options::default(), SignedDuration::from_mins(10));
@@ -47,7 +47,7 @@ async fn a_burst_of_binds_needs_no_write_afterwards() {
             controller.put_pod(known, now);
         }
         controller.reconcile(now);
-        assert_eq!(controller.pending_writes(), BTreeSet::new(), "seen as created: {is_seen}");
+        assert_eq!(controller.pending_writes(), BTreeSet::new(), "pods cached before the bind: {is_seen}");
     }
 }
 

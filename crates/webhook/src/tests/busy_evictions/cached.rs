@@ -22,7 +22,7 @@ async fn a_busy_pod_is_held_from_the_cache_and_recorded_once() {
             (&json!("PodBusy"), &json!("the pod is busy (busy rule runner, states[1])"))
         );
         assert!(message(&response).starts_with(&format!("belay: holding {NAME}: the pod is busy")), "{response}");
-        assert!(response["status"]["details"].get("retryAfterSeconds").is_none(), "clients would retry by themselves");
+        assert!(response["status"]["details"].get("retryAfterSeconds").is_none(), "clients would retry automatically");
     }
     assert_eq!(webhook.recorded(), [("Busy", "Runner.ci.example r r-1".into())]);
     assert_eq!(api.take_requests(), [], "a busy pod needs no live read");
@@ -32,11 +32,11 @@ async fn a_busy_pod_is_held_from_the_cache_and_recorded_once() {
 async fn pod_that_is_not_idle_needs_no_live_read() {
     let told = |status: Value| runner("r-1", &status);
     let table = [
-        ("a job", told(json!({"phase": "Online", "job": 7})), "Hold PodBusy"),
-        ("starting", told(json!({"phase": "Starting"})), "Hold PodStarting"),
+        ("the runner has a job", told(json!({"phase": "Online", "job": 7})), "Hold PodBusy"),
+        ("the runner is starting", told(json!({"phase": "Starting"})), "Hold PodStarting"),
         ("a status that the rule cannot evaluate", told(json!({})), "Hold PodStateUnknown"),
-        ("another runner of that name", runner("r-2", &json!({"phase": "Online"})), "Hold PodStateUnknown"),
-        ("done", told(json!({"phase": "Done", "job": 7})), "Allow Idle"),
+        ("the runner has another UID", runner("r-2", &json!({"phase": "Online"})), "Hold PodStateUnknown"),
+        ("the runner is done", told(json!({"phase": "Done", "job": 7})), "Allow Idle"),
     ];
     for (name, owner, expected) in table {
         let api = api(&[]).await;
@@ -116,7 +116,7 @@ async fn pod_allowed_by_rule_can_still_be_held_for_handover() {
     webhook.cache_pod(PLAIN, pod("p", &runner_ref(), &json!({"work": ""})));
     webhook.cache_deployment();
     assert_eq!(webhook.evict(EVICTION).await.0, "Hold PodBusy");
-    assert_eq!(webhook.recorded(), [("Busy", "Runner.ci.example r r-1".into())], "one after the other");
+    assert_eq!(webhook.recorded(), [("Busy", "Runner.ci.example r r-1".into())], "no handover may start while busy");
 
     webhook.cache_hold(HoldReason::Busy, "Released");
     let (counted, _) = webhook.evict(EVICTION).await;

@@ -64,6 +64,6 @@ async fn a_thousand_connections_are_served_in_bounded_memory() {
     println!(
         "{before:.0} MiB before, at most {open:.0} MiB with {CONNECTIONS} connections, {most:.0} MiB with large bodies"
     );
-    assert!(most <= MAX_MEMORY_MIB, "{most} MiB");
+    assert!(most <= MAX_MEMORY_MIB, "the server's peak memory of {most} MiB exceeds the limit");
     server.end().await;
 }

@@ -59,7 +59,7 @@ impl ReceivedFrame {
     }
 }
 
-/// Sends the preface and these bytes. Reads frames until the server closes the connection or `enough` returns true.
+/// Sends the preface and these bytes. Reads frames until the server closes the connection or `is_done` returns true.
 async fn exchange_frames(
     server: &Running,
     said: Vec<u8>,
@@ -91,7 +91,7 @@ async fn exchange_frames(
             });
         }
     };
-    tokio::time::timeout(PATIENCE, hearing).await.expect("neither answered nor closed");
+    tokio::time::timeout(PATIENCE, hearing).await.expect("the server neither responded nor closed the connection");
     saying.abort();
     seen
 }
@@ -112,14 +112,14 @@ async fn rapid_reset_closes_the_connection() {
         .collect();
     let seen = exchange_frames(&server, said, |_| false).await;
     assert!(seen.iter().any(|seen| seen.kind == GOAWAY), "no GOAWAY was sent");
-    eventually("the connection is gone", || server.telemetry.open_connections() == 0).await;
+    eventually("the connection is closed", || server.telemetry.open_connections() == 0).await;
     assert_held(&mut server.http2().await).await;
 }
 
 #[tokio::test]
 async fn only_streams_beyond_the_limit_are_refused() {
     let server = start_webhook(Options { request_timeout: Duration::from_secs(2), ..quick() }).await;
-    // Each waits for its body.
+    // No stream sends its body, so each accepted stream stays open until the request timeout.
     let said = streams(400).flat_map(|stream| frame(HEADERS, END_HEADERS, stream, &head())).collect();
     let refused = |seen: &ReceivedFrame| seen.kind == RST_STREAM && seen.code() == REFUSED_STREAM;
     let (mut answered, mut turned_away) = (0, 0);
@@ -131,7 +131,7 @@ async fn only_streams_beyond_the_limit_are_refused() {
         answered += usize::from(seen.kind == HEADERS);
         turned_away += usize::from(refused(&seen));
     }
-    assert_eq!((answered, turned_away), (200, 200), "as many as hyper's default allows, each answered 408");
+    assert_eq!((answered, turned_away), (200, 200), "expected hyper's default limit of 200 concurrent streams");
     assert_held(&mut server.http2().await).await;
 }
 
@@ -143,10 +143,10 @@ async fn oversized_headers_close_the_stream_or_connection() {
     endless.extend((0..2_000).flat_map(|_| frame(CONTINUATION, 0, 1, &piece)));
     let mut empty = frame(HEADERS, 0, 1, &head());
     empty.extend((0..100_000).flat_map(|_| frame(CONTINUATION, 0, 1, &[])));
-    for (name, said) in [("of large pieces", endless), ("of empty pieces", empty)] {
+    for (name, said) in [("large CONTINUATION frames", endless), ("empty CONTINUATION frames", empty)] {
         let seen = exchange_frames(&server, said, |_| false).await;
-        assert!(seen.iter().all(|seen| seen.kind != HEADERS), "a head {name} was answered");
-        eventually("the connection is gone", || server.telemetry.open_connections() == 0).await;
+        assert!(seen.iter().all(|seen| seen.kind != HEADERS), "the server responded to unfinished headers in {name}");
+        eventually("the connection is closed", || server.telemetry.open_connections() == 0).await;
     }
 
     // Headers that are complete but too large fail only their stream.
@@ -154,7 +154,7 @@ async fn oversized_headers_close_the_stream_or_connection() {
     long.extend((0..2).flat_map(|_| frame(CONTINUATION, 0, 1, &piece)));
     long.extend(frame(CONTINUATION, END_HEADERS, 1, &piece));
     let seen = exchange_frames(&server, long, |seen| seen.iter().any(|seen| seen.stream == 1)).await;
-    let answer = seen.iter().find(|seen| seen.stream == 1 && seen.kind == HEADERS).expect("no answer");
+    let answer = seen.iter().find(|seen| seen.stream == 1 && seen.kind == HEADERS).expect("stream 1 got no response");
     // `:status: 431` is not in the static table, so it is a literal with the name at index 8.
     assert!(answer.payload.windows(3).any(|text| text == b"431") || answer.payload.len() > 4, "{:?}", answer.payload);
     assert_held(&mut server.http2().await).await;
@@ -176,7 +176,7 @@ async fn invalid_frames_close_the_connection() {
     ];
     for (name, said) in table {
         exchange_frames(&server, said, |_| false).await;
-        eventually(&format!("{name} ends it"), || server.telemetry.open_connections() == 0).await;
+        eventually(&format!("the connection is closed after {name}"), || server.telemetry.open_connections() == 0).await;
     }
     assert_held(&mut server.http2().await).await;
 }
@@ -191,7 +191,7 @@ async fn ping_or_settings_flood_closes_the_connection() {
         let many = kind.repeat(1000);
         let flood = async { while stream.write_all(&many).await.is_ok() {} };
         tokio::time::timeout(PATIENCE, flood).await.expect("the server never closed the connection");
-        eventually("the connection is gone", || server.telemetry.open_connections() == 0).await;
+        eventually("the connection is closed", || server.telemetry.open_connections() == 0).await;
     }
     assert_held(&mut server.http2().await).await;
 }

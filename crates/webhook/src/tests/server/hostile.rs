@@ -34,17 +34,17 @@ async fn invalid_review_gets_short_400_and_server_recovers() {
         ("invalid UTF-8 in a name", b"{\"request\":{\"uid\":\"u\",\"name\":\"\xff\xfe\"}}".to_vec()),
         ("invalid UTF-8 in an object", b"{\"request\":{\"uid\":\"u\",\"object\":{\"a\":\"\xc3\x28\"}}}".to_vec()),
         ("half of a surrogate pair", br#"{"request":{"uid":"\ud800"}}"#.to_vec()),
-        ("a uid twice", br#"{"request":{"uid":"u","uid":"v"}}"#.to_vec()),
-        ("a request twice", br#"{"request":{"uid":"u"},"request":{"uid":"v"}}"#.to_vec()),
+        ("a duplicate uid key", br#"{"request":{"uid":"u","uid":"v"}}"#.to_vec()),
+        ("a duplicate request key", br#"{"request":{"uid":"u"},"request":{"uid":"v"}}"#.to_vec()),
         ("no uid", br#"{"request":{"name":"web"}}"#.to_vec()),
         ("a number for a uid", br#"{"request":{"uid":7}}"#.to_vec()),
         ("null for a uid", br#"{"request":{"uid":null}}"#.to_vec()),
         ("two reviews", br#"{"request":{"uid":"u"}}{"request":{"uid":"v"}}"#.to_vec()),
-        ("a huge text for a request", format!(r#"{{"request":"{}"}}"#, "x".repeat(2 << 20)).into_bytes()),
-        ("a huge name of no field", format!(r#"{{"request":{{"uid":{{"{}":1}}}}}}"#, "x".repeat(2 << 20)).into_bytes()),
+        ("the request is a huge string", format!(r#"{{"request":"{}"}}"#, "x".repeat(2 << 20)).into_bytes()),
+        ("a huge key inside uid", format!(r#"{{"request":{{"uid":{{"{}":1}}}}}}"#, "x".repeat(2 << 20)).into_bytes()),
         ("a huge number", format!(r#"{{"request":{{"uid":{}}}}}"#, "9".repeat(2 << 20)).into_bytes()),
-        ("lists all the way down", nested().into_bytes()),
-        ("maps all the way down", nested_maps().into_bytes()),
+        ("deeply nested arrays", nested().into_bytes()),
+        ("deeply nested objects", nested_maps().into_bytes()),
         ("a deep request", format!(r#"{{"request":{}}}"#, nested()).into_bytes()),
         ("a deep uid", format!(r#"{{"request":{{"uid":{}}}}}"#, nested_maps()).into_bytes()),
         ("lists that are never closed", "[".repeat(3 << 20).into_bytes()),
@@ -76,10 +76,10 @@ async fn unknown_fields_do_not_affect_the_response() {
         ("deep lists", held(&format!(r#""novel": {}"#, nested()))),
         ("deep maps", held(&format!(r#""novel": {}"#, nested_maps()))),
         ("deep extras of the user", user(&format!(r#""extra": {{"a": {}}}"#, nested()))),
-        ("a huge text", held(&format!(r#""novel": "{}""#, "x".repeat(2 << 20)))),
-        ("a huge name", held(&format!(r#""{}": 1"#, "x".repeat(2 << 20)))),
+        ("a huge string", held(&format!(r#""novel": "{}""#, "x".repeat(2 << 20)))),
+        ("a huge key", held(&format!(r#""{}": 1"#, "x".repeat(2 << 20)))),
         ("a huge number", held(&format!(r#""novel": {}"#, "9".repeat(2 << 20)))),
-        ("many of one name", held(&vec![r#""novel": 1"#; 100_000].join(","))),
+        ("one key repeated many times", held(&vec![r#""novel": 1"#; 100_000].join(","))),
     ];
     for mut client in server.clients().await {
         for (name, body) in &table {
@@ -101,7 +101,7 @@ async fn unparsable_objects_are_allowed_unchanged() {
         ("deep options", format!(r#"{{"deleteOptions": {}}}"#, nested_maps())),
         ("deep affinity", format!(r#"{{"spec": {{"affinity": {}}}}}"#, nested_maps())),
         ("deep responders", format!(r#"{{"spec": {{"evictionResponders": {}}}}}"#, nested())),
-        ("a field twice", r#"{"metadata": {"name": "a"}, "metadata": {"name": "b"}}"#.to_owned()),
+        ("a duplicate key", r#"{"metadata": {"name": "a"}, "metadata": {"name": "b"}}"#.to_owned()),
         ("a huge name", format!(r#"{{"metadata": {{"name": "{huge}", "namespace": "{huge}"}}}}"#)),
         ("a huge target", format!(r#"{{"metadata": {{"name": "web"}}, "target": {{"name": "{huge}"}}}}"#)),
     ];
@@ -156,7 +156,7 @@ async fn send_raw(server: &Running, said: &[u8]) -> String {
         }
         String::from_utf8_lossy(&answer).lines().next().unwrap_or_default().to_owned()
     };
-    tokio::time::timeout(PATIENCE, talk).await.expect("neither answered nor closed")
+    tokio::time::timeout(PATIENCE, talk).await.expect("the server neither responded nor closed the connection")
 }
 
 #[tokio::test]
@@ -186,7 +186,7 @@ async fn invalid_request_heads_are_rejected() {
     for (name, said, expected) in table {
         let answer = send_raw(&server, said.as_bytes()).await;
         if !answer.starts_with(&format!("HTTP/1.1 {expected} ")) {
-            wrong.push(format!("{name}: {answer:?} and not {expected}"));
+            wrong.push(format!("{name}: expected status {expected}, got {answer:?}"));
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
@@ -221,13 +221,13 @@ async fn slow_clients_are_closed_and_do_not_block_others() {
     // Other clients are served while the slow clients are connected.
     assert_held(&mut server.http1().await).await;
     let all = async { while crowd.join_next().await.is_some() {} };
-    tokio::time::timeout(PATIENCE, all).await.expect("some are never closed");
-    eventually("all are gone", || server.telemetry.open_connections() <= 1).await;
+    tokio::time::timeout(PATIENCE, all).await.expect("the server did not close every slow connection");
+    eventually("the slow connections are closed", || server.telemetry.open_connections() <= 1).await;
     assert_eq!(server.telemetry.unserved_count("SlowBody"), CROWD as u64);
     assert_held(&mut server.http2().await).await;
 }
 
-/// Sends `beginning`, and then one byte every 50 ms until the peer closes the connection.
+/// Sends `prefix`, and then one byte every 50 ms until the peer closes the connection.
 async fn drip(stream: impl tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin, beginning: Vec<u8>) {
     let (mut read, mut write) = tokio::io::split(stream);
     let said = async {
@@ -261,7 +261,7 @@ async fn client_that_never_reads_is_closed() {
     // Pipeline requests until the responses fill the socket buffers and the server closes the connection.
     let flood = async { while stream.write_all(request.as_bytes()).await.is_ok() {} };
     tokio::time::timeout(3 * PATIENCE, flood).await.expect("the server never closed the connection");
-    eventually("the connection is gone", || server.telemetry.open_connections() == 0).await;
+    eventually("the connection is closed", || server.telemetry.open_connections() == 0).await;
     assert_held(&mut server.http1().await).await;
 }
 
