@@ -1,8 +1,10 @@
-//! Executes a plan's command: taint its nodes, validate, launch the replacement, validate again, delete the nodes.
+//! Executes a plan's *command*: a set of nodes to remove (the *sources*) and at most one replacement node. The steps
+//! are: taint the sources, validate, launch the replacement, validate again, delete the sources.
 //!
-//! [`next`] is a function of the stored [`Execution`], the nodes and NodeClaims it lists, and the time. Each step is
-//! recorded before it is performed, so a leader can crash after any write and the next leader resumes or undoes the
-//! command. Belay's taints and labels are also removed from objects that no record covers.
+//! The *record* is the [`Execution`] stored in the ConsolidationPlan's status. [`next`] is a function of the record,
+//! the nodes and NodeClaims it lists, and the time. Each step is recorded before it is performed, so a leader can crash
+//! after any write and the next leader resumes or undoes the command. Belay's taints and labels are also removed from
+//! objects that no record covers.
 
 mod action;
 mod execution;

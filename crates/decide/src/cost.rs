@@ -22,8 +22,8 @@
 //! **Value range.** Karpenter also reads the annotation. A pod contributes `1 + value / 2^27 + priority / 2^25` to the
 //! cost of disrupting its node. If the contributions sum to zero, Karpenter treats the node as empty and deletes it
 //! without a simulation (`pkg/utils/disruption`, `EvictionCost`; `pkg/controllers/disruption/types.go`, `IsEmpty`).
-//! Every value is therefore within ±[`MAX_COST_MAGNITUDE`], which changes a contribution by less than 0.01. A pod whose priority is
-//! so low that even this would matter gets no value ([`view::LOWEST_PRIORITY`]).
+//! Every value is therefore within ±[`MAX_COST_MAGNITUDE`], which changes a contribution by less than 0.01. A pod whose
+//! priority is so low that even this would matter gets no value ([`view::LOWEST_PRIORITY`]).
 
 pub mod cluster;
 mod encoding;

@@ -55,7 +55,8 @@ impl PoolRotation {
     pub fn record_finished(&mut self, execution: &Execution, unplanned: &[String], now: Timestamp) {
         self.served.retain(|pool| !execution.node_pools.contains(pool));
         self.served.extend(execution.node_pools.iter().cloned());
-        // An unplanned node may host the very pods that were moved. If this repeats, the backoff grows each time.
+        // An unplanned node may host the very pods that were moved, so it inherits the sources' failure count. If this
+        // repeats, the backoff grows each time.
         let before = execution.sources.iter().map(|source| self.nodes.failure_count(&source.node_claim)).max();
         for claim in unplanned {
             self.nodes.0.insert(claim.clone(), (before.unwrap_or_default(), now));
@@ -66,7 +67,7 @@ impl PoolRotation {
             return self.launched.extend(execution.replacement.clone().map(|new| (new, now)));
         };
         execution.sources.iter().for_each(|source| self.nodes.record_failure(&source.node_claim, now));
-        // The replacement would fail for other nodes too.
+        // These failures would recur when replacing other nodes, so back off from all replacements in the NodePool.
         if let Some(replacement) = &execution.replacement
             && matches!(
                 withdrawal.reason,

@@ -195,7 +195,8 @@ impl Command<'_> {
         verdict.clone()?;
         let delete =
             |source: &&Source| Action::DeleteSource { name: source.node_claim.clone(), uid: source.uid.clone() };
-        // Write the record every time, for its precondition. The step's start time is preserved.
+        // Write the record on every attempt, so that its resource version precondition stops a stale leader before it
+        // deletes a node. The step's start time is preserved.
         let since = if execution.step == Step::Deleting { execution.since } else { input.now };
         let recorded = record(self.plan, execution.with_step(Step::Deleting, since));
         Ok(Next::Write([recorded].into_iter().chain(sources.iter().map(delete)).collect()))
@@ -278,7 +279,8 @@ impl Command<'_> {
         Next::Write(self.cleanup_actions().into_iter().chain([event]).collect())
     }
 
-    /// Abandons the command during deletion. Keeps the replacement, because a leader may be deleting the nodes.
+    /// Abandons the command in the step `Deleting` after the mode has changed. Keeps the replacement, because a leader
+    /// may still be deleting the nodes.
     fn abandon(&self) -> Next {
         let note = format!(
             "Stopped the removal of {}: {MODE_CHANGED}. Karpenter still drains any node that was already deleted",

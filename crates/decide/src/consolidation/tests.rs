@@ -43,7 +43,7 @@ fn command_leaves_nothing_behind_after_any_crash_or_fault() {
         for (fault, fault_after) in FAULTS.into_iter().flat_map(|fault| (1..=writes).map(move |after| (fault, after))) {
             for death_after in 1..=World::run(replaces, fault, fault_after, NEVER).writes {
                 let world = World::run(replaces, fault, fault_after, death_after);
-                let (api, case) = (&world.api, format!("{fault:?} after {fault_after}, dead after {death_after}"));
+                let (api, case) = (&world.api, format!("{fault:?} after write {fault_after}, crash after {death_after}"));
                 assert_eq!((world.next(None), &api.execution), (Next::Idle, &None), "{case}");
                 assert!(api.nodes.iter().all(|node| !node.is_tainted && !node.is_replacement), "{case}: {api:?}");
                 assert!(
@@ -71,7 +71,7 @@ fn next_leader_resumes_unless_replacement_was_never_created() {
 
 #[test]
 fn fault_during_launch_keeps_nodes_and_is_reported_once() {
-    // The record, two taints, the record again, the NodeClaim.
+    // The NodeClaim is created by the fifth write, after the record, two taints and the record again.
     const CREATED: usize = 5;
     let table = [
         (Fault::NeverLaunched, Reason::ReplacementFailed),
@@ -96,7 +96,7 @@ fn fault_during_launch_keeps_nodes_and_is_reported_once() {
 
 #[test]
 fn new_leader_revalidates_partly_deleted_command() {
-    // The record, two taints, the record twice more, the first NodeClaim.
+    // The sixth write deletes the first of two NodeClaims, after the record, two taints and the record twice more.
     const HALF: usize = 6;
     assert_eq!(World::run(false, Fault::BudgetCloses, HALF, HALF).nodes(), ["n2"]);
     assert_eq!(World::run(false, Fault::ApiServerUnavailable, HALF, NEVER).withdrawn, [Reason::TimedOut]);
@@ -114,10 +114,11 @@ fn concurrent_undo_keeps_replacement_once_deletion_starts() {
         let seen = ObservedState { plan: Some(world::object("cluster")), execution: Some(execution), nodes, claims };
         let input =
             Input { observed: &seen, executes: false, refusal: None, verdict: None, now: Timestamp::UNIX_EPOCH };
-        let Next::Write(actions) = next(&input) else { panic!("nothing is undone") };
+        let Next::Write(actions) = next(&input) else { panic!("expected writes that undo the command") };
         actions
     };
-    // The record has a precondition, so the leader's next write of it fails.
+    // Before `Deleting`, the undo starts by writing the record. That changes the plan's resource version, so a leader
+    // that is still running the command fails on its next write of the record.
     assert!(matches!(&undone(Step::Launching)[..], [Action::Record { execution: Some(_), .. }, Action::Event(_)]));
     let left = undone(Step::Deleting);
     assert!(left.contains(&Action::UnlabelNodeClaim("new".into())), "{left:?}");

@@ -31,8 +31,9 @@ pub(super) fn leftovers(seen: &ObservedState) -> Vec<Action> {
     actions
 }
 
-/// Returns the actions that undo a command. A replacement is kept if it has pods, or if it has started and `pods_move`
-/// off deleted nodes. Otherwise it is deleted. `sources` are always untainted, because the view may predate the taint.
+/// Returns the actions that undo a command. A replacement is kept if it has pods, or if it is initialized and
+/// `pods_move` is set, which means that deleted nodes are being drained. Otherwise it is deleted. `sources` are always
+/// untainted, because `observed` may predate the taint.
 pub(super) fn undo(seen: &ObservedState, sources: &[String], pods_move: bool) -> Vec<Action> {
     let mut actions = Vec::new();
     let replacements = || seen.claims.iter().filter(|claim| claim.is_replacement);

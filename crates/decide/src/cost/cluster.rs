@@ -134,7 +134,7 @@ struct Dirty {
 }
 
 impl Cluster {
-    /// Creates an empty cluster. `stand_down` is the initial length of a pause caused by another controller.
+    /// Creates an empty cluster. `initial_pause` is the initial length of a pause caused by another controller.
     pub fn new(options: Options, stand_down: SignedDuration) -> Self {
         Self {
             options,
@@ -170,16 +170,18 @@ impl Cluster {
         Self { only_ranks: true, ..self }
     }
 
-    /// Merges everything that is known about a node.
+    /// Recomputes a node's facts from the Node, its NodeClaims, its NodePool, the plan and pauses. If they changed, marks
+    /// the node and the ReplicaSets with pods on it as dirty.
     fn rebuild_node(&mut self, name: &str) {
         let facts = self.observed.get(name).map(|observed| {
             let names = self.claims_by_node.get(name).into_iter().flatten();
             let claims: Vec<&Claim> = names.filter_map(|claim| self.claims.get(claim)).collect();
-            // Listing a never-consolidated pool by its exact name implies that another tool removes its nodes.
+            // If a user lists a NodePool by its exact name although its consolidation is disabled, another tool presumably
+            // removes its nodes, so they are still ranked.
             let is_named = |pool: &str| self.options.pools.iter().flatten().any(|entry| **entry == *pool);
             let is_still =
                 observed.pool.as_ref().is_some_and(|pool| self.pools.get(pool) == Some(&true) && !is_named(pool));
-            // A new node has the label before its NodeClaim references it.
+            // A new node has Karpenter's NodePool label before its NodeClaim references the node.
             let is_karpenters = !claims.is_empty() || observed.topology.contains_key(node_pool::KARPENTER);
             let is_fixed = self.has_karpenter && !is_karpenters && self.options.pools.is_none();
             NodeFacts {

@@ -38,7 +38,7 @@ impl Encoding {
     pub(super) fn highest(self) -> u32 {
         match self {
             Self::Ranked => TIERS,
-            // The lowest value is reserved for the held pod of a Scale handover ([`super::VICTIM`]).
+            // The lowest value, `HELD_POD_COST`, is reserved for the held pod of a Scale handover.
             Self::Tall => (MAX_COST_MAGNITUDE - TALL) as u32 - 1,
         }
     }

@@ -1,7 +1,8 @@
 //! Selects and orders the ranked nodes, and avoids unnecessary changes to either.
 //!
-//! Nodes are ordered by group, pod count and name. A scale-down changes the pod counts that the order depends on, so
-//! two kinds of hysteresis keep it stable:
+//! At most [`Options::max_nodes`](super::Options) nodes are ranked, and each takes one *slot*. Nodes are ordered by
+//! group, pod count and name. A scale-down changes the pod counts that the order depends on, so two kinds of hysteresis
+//! keep the order stable:
 //!
 //! - **A ranked node stays ranked** until it is empty or no longer eligible. A free slot is filled immediately only by
 //!   a node that is clearly emptier than the fullest ranked node, or that is being removed anyway. Other nodes wait
@@ -17,7 +18,7 @@
 
 use super::group::Group;
 
-/// More than one in this many slots must be free before any waiting node can take one.
+/// More than `1 / RESERVE` of the slots must be free before an arbitrary waiting node can take one.
 const RESERVE: usize = 5;
 
 /// A node that is eligible for a rank.
@@ -62,7 +63,7 @@ impl Candidate {
     }
 }
 
-/// Selects at most `places` nodes. Nodes that already have a rank are returned first, in rank order.
+/// Selects at most `slots` nodes. Nodes that already have a rank are returned first, in rank order.
 pub(super) fn choose(candidates: Vec<Candidate>, places: usize) -> Vec<Candidate> {
     let (mut empty, mut chosen, mut others) = (Vec::new(), Vec::new(), candidates);
     others.retain(|node| {
@@ -76,7 +77,7 @@ pub(super) fn choose(candidates: Vec<Candidate>, places: usize) -> Vec<Candidate
     let room_for_all = chosen.len() + others.len() <= places;
     chosen.sort_unstable_by_key(Candidate::key);
     chosen.truncate(places);
-    // At most `places` of the unranked nodes can get a slot.
+    // At most `slots` of the unranked nodes can get a slot.
     if places < others.len() {
         others.select_nth_unstable_by_key(places, Candidate::key);
         others.truncate(places);

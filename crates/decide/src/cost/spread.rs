@@ -147,12 +147,13 @@ impl Problem {
     }
 }
 
-/// Checks [`Problem::is_sound`] for one constraint. The columns must be sorted by descending height.
+/// Checks [`Problem::is_sound`] for one constraint. Each column holds one domain's turns by height, and the columns
+/// must be sorted by descending length.
 fn is_balanced(columns: &[Vec<Turn>], max_skew: usize) -> bool {
     let highest = columns.first().map_or(0, Vec::len);
     (0..highest).all(|height| {
-        // Among the pods that must be deleted before one at this height, find the latest. Also find the latest in
-        // any other column, which applies to the column that holds the first.
+        // Among the pods that must be deleted before one at this height, find the one deleted latest. A column is not
+        // compared with itself, so `second` tracks the latest outside the column that contains `latest`.
         let mut latest: Option<(usize, Turn)> = None;
         let mut second: Option<Turn> = None;
         for (at, column) in columns.iter().enumerate() {

@@ -161,7 +161,7 @@ impl World {
     pub(super) fn bind(&mut self, set: &str, node: &str) -> usize {
         let ranking = self.dry_run().ranking;
         let at = self.run(set, node);
-        let set = self.sets.iter().find(|known| &*known.name == set).expect("the ReplicaSet is there");
+        let set = self.sets.iter().find(|known| &*known.name == set).expect("the ReplicaSet exists");
         let context = ValueContext { nodes: &self.nodes, ranking: &ranking, options: &self.options, now: self.now };
         let coming = CostPod {
             node: None,

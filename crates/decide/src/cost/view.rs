@@ -39,7 +39,7 @@ impl Default for Options {
 }
 
 impl Options {
-    /// Returns whether `at` is in the current or previous `settle` period. All times in one period stop being recent
+    /// Returns whether `time` is in the current or previous `settle` period. All times in one period stop being recent
     /// together, so that the resulting changes are made once.
     pub(super) fn is_recent(&self, at: Timestamp, now: Timestamp) -> bool {
         let settle = self.settle.as_secs().max(1);

@@ -96,9 +96,9 @@ fn verdict_applies_to_evictions_only_if_entries_match() {
         expected: "belay-system/belay-webhook:443/validate/eviction".into(),
     };
     let table = [
-        ("as the chart makes them", entries(), None),
-        ("no entry of evictions", with(|all| all.eviction = None), Some(NotReachedReason::NoEvictionEntry)),
-        ("no canary", with(|all| all.canary = None), Some(NotReachedReason::NoCanaryEntry)),
+        ("the entries match the chart", entries(), None),
+        ("no eviction entry", with(|all| all.eviction = None), Some(NotReachedReason::NoEvictionEntry)),
+        ("no canary entry", with(|all| all.canary = None), Some(NotReachedReason::NoCanaryEntry)),
         (
             "another Service",
             with(|all| all.eviction.as_mut().unwrap().server = "x/y:443".into()),
@@ -110,7 +110,7 @@ fn verdict_applies_to_evictions_only_if_entries_match() {
             Some(elsewhere("belay-system/belay-webhook:443/")),
         ),
         (
-            "no certificates yet",
+            "the CA bundles are empty",
             with(|all| {
                 all.eviction.as_mut().unwrap().ca_bundle.clear();
                 all.canary.as_mut().unwrap().ca_bundle.clear();
@@ -118,7 +118,7 @@ fn verdict_applies_to_evictions_only_if_entries_match() {
             Some(NotReachedReason::NoAuthority),
         ),
         (
-            "other certificates",
+            "the CA bundles differ",
             with(|all| all.eviction.as_mut().unwrap().ca_bundle.push(2)),
             Some(NotReachedReason::OtherAuthority),
         ),
@@ -155,20 +155,20 @@ type History = (&'static str, &'static str, &'static [(usize, Transition)]);
 #[test]
 fn lasting_changes_are_reported_once() {
     let table: &[History] = &[
-        ("all is well", "+++", &[]),
-        ("a single miss", "+-+-+", &[]),
+        ("every probe succeeds", "+++", &[]),
+        ("isolated failures", "+-+-+", &[]),
         ("an outage", "+---++", &[(2, Transition::Lost), (4, Transition::Recovered)]),
-        ("from the start", "--+", &[(1, Transition::Lost), (2, Transition::Recovered)]),
-        ("twice", "--+--", &[(1, Transition::Lost), (2, Transition::Recovered), (4, Transition::Lost)]),
+        ("an outage from the start", "--+", &[(1, Transition::Lost), (2, Transition::Recovered)]),
+        ("two outages", "--+--", &[(1, Transition::Lost), (2, Transition::Recovered), (4, Transition::Lost)]),
         ("the API server is briefly unavailable", "+?+?", &[]),
-        ("or for long", "+???+", &[(2, Transition::Unknown), (4, Transition::Recovered)]),
+        ("the API server stays unavailable", "+???+", &[(2, Transition::Unknown), (4, Transition::Recovered)]),
         (
             "the API server is unavailable during an outage",
             "--??+",
             &[(1, Transition::Lost), (4, Transition::Recovered)],
         ),
-        ("misses around it", "-?-", &[(2, Transition::Lost)]),
-        ("what is not known becomes known", "??--", &[(1, Transition::Unknown), (3, Transition::Lost)]),
+        ("two failures around an inconclusive probe", "-?-", &[(2, Transition::Lost)]),
+        ("inconclusive probes, then an outage", "??--", &[(1, Transition::Unknown), (3, Transition::Lost)]),
     ];
     for (name, found, told) in table {
         let mut memory = ProbeHistory::default();

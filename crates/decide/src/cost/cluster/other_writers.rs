@@ -23,7 +23,8 @@ const MIN_BURSTS: usize = 2;
 /// Writes closer together than this belong to one burst. Even a throttled command writes many times per second.
 const BURST_GAP: SignedDuration = SignedDuration::from_secs(10);
 
-/// A command writes hundreds of pods in this time. The limit is needed because a controller can write continuously.
+/// A one-off command such as `kubectl annotate` writes hundreds of pods in this time. Without the limit, a controller
+/// that writes continuously would be treated as a single burst.
 const MAX_BURST_LENGTH: SignedDuration = SignedDuration::from_mins(1);
 
 /// Caps a ten-minute pause at about ten hours, so that Belay notices a disabled controller within a day.
@@ -98,7 +99,7 @@ impl ForeignWrites {
     }
 }
 
-/// Returns whether `at` is within `period` of `now` in either direction. Another thread's time can be slightly ahead.
+/// Returns whether `time` is within `period` of `now` in either direction. Another thread's time can be slightly ahead.
 fn is_within(at: Timestamp, period: SignedDuration, now: Timestamp) -> bool {
     now.duration_since(at).abs() < period
 }

@@ -27,7 +27,8 @@ pub(super) struct PlannedNode {
 impl Cluster {
     /// Records the nodes that the plan's command currently removes.
     pub fn put_plan(&mut self, nodes: &[Arc<str>], now: Timestamp) {
-        // A new process does not know how long the nodes have been selected. Its predecessor most likely ranked them so.
+        // A new process does not know how long the nodes have been selected. The previous process most likely treated
+        // them as planned already, so they take effect without waiting.
         let counts = self.last_reconcile_period.is_none();
         for (name, mention) in &mut self.planned {
             let is_named = nodes.contains(name);

@@ -27,7 +27,8 @@ impl Cluster {
     /// Returns the value, if any, that `pod` should get when it is bound to `node`. `pod` is the pod before binding.
     pub fn value_at_bind(&self, pod: &CostPod, node: &str, now: Timestamp) -> Option<i32> {
         let known = self.sets.get(pod.set.as_ref()?)?;
-        // Pods observed without a node do not affect values, so it is harmless that assumed pods appear twice.
+        // An assumed pod can also appear in `observed`, without a node. That is harmless, because unbound pods do not
+        // affect values.
         let seen = self.pods.pods_in_set(&known.set.uid).map(|kept| &kept.known.pod);
         let of_set = self.assumed.values().filter(|assumed| assumed.pod.set == pod.set);
         let coming = of_set.filter(|assumed| assumed.is_unexpired(now) && !self.is_seen_bound(&assumed.pod));
@@ -36,8 +37,8 @@ impl Cluster {
         at_bind(&known.set, &pods, pod, node, &self.context(now))
     }
 
-    /// Returns whether the pod is bound and about to get its first value. Bindings ignore such pods: placing them is the
-    /// controller's job, and takes far longer than a scheduler should wait.
+    /// Returns whether the pod is bound and about to get its first value. The value at bind time ignores such pods: the
+    /// controller computes their values, which takes far longer than a scheduler should wait.
     fn awaits_value(&self, pod: &CostPod) -> bool {
         let Some(node) = pod.node.as_deref() else { return false };
         let is_left_alone = self.nodes.get(node).is_some_and(|node| node.paused);

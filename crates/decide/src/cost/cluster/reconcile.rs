@@ -191,7 +191,7 @@ impl Cluster {
         ranked
     }
 
-    /// Computes the desired values for a ReplicaSet's pods.
+    /// Computes the desired values for a ReplicaSet's pods, and adds the pods that need a write to `pods_to_write`.
     fn update_values(&mut self, uid: &str, looks: &mut BTreeSet<PodName>, now: Timestamp) {
         // If the ReplicaSet is not known yet, its pods keep their current values.
         let Some(known) = self.sets.get(uid) else { return };

@@ -1,4 +1,4 @@
-//! Workloads that choose which of their pods a scale-down deletes.
+//! *Steered* workloads: those that choose which of their pods a scale-down deletes.
 //!
 //! Such a workload writes a negative deletion cost on a pod and scales down immediately. Belay's values on the other
 //! pods would be lower, and cannot be removed in time. A workload therefore gets no values if it opts out, or once

@@ -200,7 +200,7 @@ impl Cluster {
         self.update_blocked_pods(namespace, &concerned);
     }
 
-    /// Re-evaluates only the pods that `concerned` selects, because a namespace can have hundreds of budgets.
+    /// Re-evaluates only the pods that `selectors` match, because a namespace can have hundreds of budgets.
     fn update_blocked_pods(&mut self, namespace: &str, concerned: &[Selects]) {
         if concerned.is_empty() {
             return;

@@ -84,8 +84,8 @@ fn renumbered_per_100_nodes(count: usize, mut place: impl FnMut(usize, usize) ->
 #[test]
 fn node_churn_renumbers_few_nodes() {
     for count in [10, 50, 100] {
-        assert!(renumbered_per_100_nodes(count, |_, count| count - 1) <= 200, "at the end");
-        assert!(renumbered_per_100_nodes(count, |_, _| 0) <= 200, "at the front");
-        assert!(renumbered_per_100_nodes(count, |round, count| round * 104_729 % count) <= 100, "anywhere");
+        assert!(renumbered_per_100_nodes(count, |_, count| count - 1) <= 200, "nodes added at the end");
+        assert!(renumbered_per_100_nodes(count, |_, _| 0) <= 200, "nodes added at the front");
+        assert!(renumbered_per_100_nodes(count, |round, count| round * 104_729 % count) <= 100, "nodes added anywhere");
     }
 }

@@ -32,7 +32,7 @@ fn each_rule_breaks_ties_of_earlier_rules() {
         let order = |cost: [i32; 2]| order(&[&second, &first], &related, |at| cost[at], START);
         assert_eq!(order([0, 0]), [[1], [0]], "{name}");
         let goes_before_cost = matches!(name, "not bound" | "pending" | "unknown" | "not ready");
-        assert_eq!(order([-1, 0]) == [[1], [0]], goes_before_cost, "{name}: the value decides after it");
+        assert_eq!(order([-1, 0]) == [[1], [0]], goes_before_cost, "{name}: wrong precedence relative to the cost");
     }
 }
 

@@ -1,4 +1,7 @@
 //! Keeps the existing tiers and fits in the missing ones.
+//!
+//! Pods are identified by their index in the [`Problem`]. A *cell* is a group of pods that share a domain for every
+//! constraint.
 
 use std::cmp::Reverse;
 use std::ops::RangeInclusive;
@@ -17,7 +20,7 @@ pub(super) fn repair(problem: &Problem, standing: &[Option<u32>], highest: u32) 
         return fitted;
     }
     let reordered = fit(problem, &reordered(problem, standing), highest);
-    // Ties go to the first option.
+    // If both change the same number of tiers, `fitted` wins.
     fitted.into_iter().chain(reordered).min_by_key(|tiers| changes(tiers))
 }
 

@@ -21,7 +21,7 @@ fn later_pod_shares_tier_if_no_other_pod_moves() {
     let members = [member("a", Ranked(-9), Some(1)), member("b", Ranked(-8), Some(1)), member("a", Ranked(-3), None)];
     assert_eq!(tiers_of(&members), [1, 1, 1]);
     let [one, other, coming] = members;
-    assert_eq!(tiers_of(&[one, other, young(coming)]), [1, 1, 1], "rather than on top");
+    assert_eq!(tiers_of(&[one, other, young(coming)]), [1, 1, 1], "a new pod that fits should not take the top tier");
 }
 
 #[test]
@@ -107,14 +107,14 @@ fn nearest_tiers_are_tried_for_any_height() {
 fn domains_are_balanced_if_higher_pods_are_deleted_first() {
     let tier = |tier, low| Turn::Tier(Reverse(tier), low);
     let table = [
-        ("by turns", vec![tier(1, 0), tier(2, 0)], vec![tier(1, -9), tier(2, -9)], true),
-        ("the fuller first", vec![tier(1, 0), tier(2, 0), tier(3, 0)], vec![tier(1, 0)], true),
-        ("the emptier first", vec![tier(1, 0), tier(2, 0), tier(3, 0)], vec![tier(4, 0)], false),
-        ("of one turn", vec![tier(1, 0), tier(1, 0)], vec![tier(1, 0)], false),
-        ("of one tier, and the ranks decide", vec![tier(1, -1), tier(1, -2)], vec![tier(1, -1)], true),
-        ("of one tier, and the ranks decide otherwise", vec![tier(1, -1), tier(1, -2)], vec![tier(1, -3)], false),
-        ("one that stays", vec![Turn::Last, tier(2, 0)], vec![Turn::Last, tier(2, 0)], true),
-        ("two that stay", vec![Turn::Last, Turn::Last], vec![tier(1, 0)], false),
+        ("the domains alternate", vec![tier(1, 0), tier(2, 0)], vec![tier(1, -9), tier(2, -9)], true),
+        ("the fuller domain shrinks first", vec![tier(1, 0), tier(2, 0), tier(3, 0)], vec![tier(1, 0)], true),
+        ("the emptier domain shrinks first", vec![tier(1, 0), tier(2, 0), tier(3, 0)], vec![tier(4, 0)], false),
+        ("all pods have the same turn", vec![tier(1, 0), tier(1, 0)], vec![tier(1, 0)], false),
+        ("one tier, ranks favor the fuller domain", vec![tier(1, -1), tier(1, -2)], vec![tier(1, -1)], true),
+        ("one tier, ranks favor the emptier domain", vec![tier(1, -1), tier(1, -2)], vec![tier(1, -3)], false),
+        ("one pod per domain has no tier", vec![Turn::Last, tier(2, 0)], vec![Turn::Last, tier(2, 0)], true),
+        ("both pods of the fuller domain have no tier", vec![Turn::Last, Turn::Last], vec![tier(1, 0)], false),
     ];
     for (name, one, other, expected) in table {
         let mut columns = [one, other];

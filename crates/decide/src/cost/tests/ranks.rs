@@ -41,9 +41,13 @@ fn protected_node_is_never_ranked() {
     type Mutation = fn(&mut World);
     let kept = |keep| Protection::Node(keep);
     let table: [(&str, Mutation, Protection); 9] = [
-        ("the node", |world| world.node("a1").keep = Some(KeepReason::DoNotDisrupt), kept(KeepReason::DoNotDisrupt)),
         (
-            "cordoned as well",
+            "the node has do-not-disrupt",
+            |world| world.node("a1").keep = Some(KeepReason::DoNotDisrupt),
+            kept(KeepReason::DoNotDisrupt),
+        ),
+        (
+            "the node has do-not-disrupt and is cordoned",
             |world| {
                 world.node("a1").keep = Some(KeepReason::DoNotDisrupt);
                 world.node("a1").node.unschedulable = true;
@@ -51,32 +55,32 @@ fn protected_node_is_never_ranked() {
             kept(KeepReason::DoNotDisrupt),
         ),
         (
-            "the autoscaler",
+            "the node has scale-down-disabled",
             |world| world.node("a1").keep = Some(KeepReason::ScaleDownDisabled),
             kept(KeepReason::ScaleDownDisabled),
         ),
         (
-            "the pool's",
+            "the NodePool never consolidates",
             |world| world.node("a1").keep = Some(KeepReason::ConsolidationOff),
             kept(KeepReason::ConsolidationOff),
         ),
         (
-            "of another pool",
+            "the node is in an unlisted pool",
             |world| {
                 world.options.pools = Some(["spot".into()].into());
                 world.node("a1").pool = Some("metal".into());
             },
             Protection::OtherPool,
         ),
-        ("of no pool", |world| world.options.pools = Some(["spot".into()].into()), Protection::OtherPool),
-        ("paused", |world| world.node("a1").paused = true, Protection::StoodDown),
+        ("the node has no pool", |world| world.options.pools = Some(["spot".into()].into()), Protection::OtherPool),
+        ("Belay is paused on the node", |world| world.node("a1").paused = true, Protection::StoodDown),
         (
-            "a pod",
+            "a pod has do-not-disrupt",
             |world| world.pods[0].hold = Some(PodHold::DoNotDisrupt),
             Protection::Pod { pod: "shop/web-001".into(), hold: PodHold::DoNotDisrupt },
         ),
         (
-            "a budget",
+            "a PodDisruptionBudget blocks a pod",
             |world| world.pods[0].blocked_since = Some(after(-1)),
             Protection::Budget { pod: "shop/web-001".into() },
         ),
@@ -143,7 +147,7 @@ fn node_keeps_position_until_clearly_fuller() {
     world.bind("web", "a1");
     let written = world.pass();
     assert_eq!(world.order(), ["a2", "a3", "a1"]);
-    assert_eq!(written.len(), 13, "the one that moved is written, and no other");
+    assert_eq!(written.len(), 13, "only the pods on the node that moved should be written");
     let last = world.last.as_ref().unwrap();
     assert_eq!([last.rank_of("a2"), last.rank_of("a3")], [ranks[1], ranks[2]]);
     // The node does not move back as soon as pod counts drop.
@@ -233,7 +237,7 @@ fn slots_refill_at_a_fifth_free_or_for_clearly_emptier_node() {
         world.node(node).keep = Some(KeepReason::DoNotDisrupt);
         world.pass();
     }
-    assert_eq!(world.order().len(), 50, "the eleventh makes more than a fifth");
+    assert_eq!(world.order().len(), 50, "the slots should refill once more than a fifth are free");
     world.node(&chosen[20]).keep = Some(KeepReason::DoNotDisrupt);
     world.pass();
     let mut world = world.with(set("small", 9), &[]);
@@ -263,7 +267,7 @@ fn partly_written_rank_is_completed() {
         world.run("web", "a1");
     }
     let looked = world.dry_run();
-    assert_eq!(looked.writes.len(), 17, "a1 is to move");
+    assert_eq!(looked.writes.len(), 17, "all pods on a1 should get a new rank");
     let rank = looked.ranking.rank_of("a1");
     for (done, at) in looked.writes.iter().enumerate() {
         let again = world.dry_run();

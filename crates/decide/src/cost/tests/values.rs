@@ -40,8 +40,8 @@ fn every_pod_on_a_node_has_its_rank() {
 fn skipped_set_gets_no_values() {
     type Mutation = fn(&mut World);
     let table: [(&str, Mutation, Option<Withheld>); 4] = [
-        ("plain", |_| {}, None),
-        ("paused", |world| world.sets[0].paused = true, Some(Withheld::StoodDown)),
+        ("no reason to skip", |_| {}, None),
+        ("the ReplicaSet is paused", |world| world.sets[0].paused = true, Some(Withheld::StoodDown)),
         (
             "a negative foreign value",
             |world| world.pods[1].cost_owner = CostOwner::Theirs { value: -1, replaced: false },
@@ -119,7 +119,7 @@ fn ineligible_pod_gets_no_value() {
         ("serving", |_| {}, true),
         ("starting", |pod| pod.readiness = Readiness::NotReady(Some(after(-9))), true),
         ("not bound", |pod| pod.node = None, false),
-        ("of another owner", |pod| pod.set = None, false),
+        ("not owned by a ReplicaSet", |pod| pod.set = None, false),
         ("terminating", |pod| pod.terminating = true, false),
         ("finished", |pod| pod.phase = PodPhase::Succeeded, false),
         ("priority too low for Karpenter", |pod| pod.priority = view::LOWEST_PRIORITY - 1, false),
@@ -140,7 +140,7 @@ fn foreign_values_are_kept_and_reported_once() {
     let mut world = World::with_zones(&[("a", 2)]).with(set("web", 4), &[("a1", 2), ("a2", 2)]).settled();
     world.pods[0].cost_owner = CostOwner::Theirs { value: 7, replaced: true };
     world.pods[1].cost_owner = CostOwner::GivenUp;
-    assert_eq!(world.dry_run().writes, [0], "the record is given up, once");
+    assert_eq!(world.dry_run().writes, [0], "only the replaced value's ownership record should be updated");
     world.pass();
     assert_eq!(world.pods[0].cost_owner, CostOwner::Theirs { value: 7, replaced: false });
     assert_eq!(world.pass().len(), 0);
@@ -332,7 +332,7 @@ fn a_set_with_more_pods_than_there_are_tiers_keeps_its_skew_too() {
     world.bind("web", "c1");
     assert_eq!(world.pass().len(), 0);
     world.remove("web", 500);
-    assert_eq!(world.pass().len(), 0, "it stays tall");
+    assert_eq!(world.pass().len(), 0, "the ReplicaSet should keep the tall encoding");
 }
 
 #[test]

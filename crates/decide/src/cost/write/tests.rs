@@ -61,23 +61,23 @@ fn write_covers_every_current_and_desired_value() {
     let theirs = "DeletionCostConflict web-1: Another controller or a user set cost to \"8\". Belay no longer manages \
                   this annotation on this pod";
     let table: [Row<'_>; 18] = [
-        ("nothing, and none is due", None, None, None, &[]),
-        ("nothing, and one is due", None, None, Some(-5), &[r#"record {"cost":"-5"}, value -5"#]),
-        ("ours, as it ought to be", Some("-5"), ours, Some(-5), &[]),
-        ("ours, and another is due", Some("-5"), ours, Some(-6), &[r#"record {"cost":"-6"}, value -6"#]),
-        ("ours, and none is due", Some("-5"), ours, None, &["record nothing, value nothing"]),
-        ("stripped, and the same is due", None, ours, Some(-5), &["value -5"]),
-        ("stripped, and another is due", None, ours, Some(-6), &[r#"record {"cost":"-6"}, value -6"#]),
-        ("stripped, and none is due", None, ours, None, &["record nothing"]),
-        ("rewritten, and one is due", Some("8"), ours, Some(-5), &["record nothing", theirs]),
-        ("rewritten, and none is due", Some("8"), ours, None, &["record nothing", theirs]),
-        ("rewritten to what is due", Some("8"), ours, Some(8), &["record nothing", theirs]),
-        ("theirs, and one is due", Some("8"), None, Some(-5), &[]),
-        ("theirs, and just that is due", Some("8"), None, Some(8), &[]),
-        ("theirs, and none is due", Some("8"), None, None, &[]),
-        ("given up, and one is due", None, up, Some(-5), &[]),
-        ("given up, and none is due", None, up, None, &[]),
-        ("given up, and theirs since", Some("8"), up, Some(-5), &[]),
+        ("no value, none desired", None, None, None, &[]),
+        ("no value, one desired", None, None, Some(-5), &[r#"record {"cost":"-5"}, value -5"#]),
+        ("Belay's value, the same desired", Some("-5"), ours, Some(-5), &[]),
+        ("Belay's value, another desired", Some("-5"), ours, Some(-6), &[r#"record {"cost":"-6"}, value -6"#]),
+        ("Belay's value, none desired", Some("-5"), ours, None, &["record nothing, value nothing"]),
+        ("value removed, the same desired", None, ours, Some(-5), &["value -5"]),
+        ("value removed, another desired", None, ours, Some(-6), &[r#"record {"cost":"-6"}, value -6"#]),
+        ("value removed, none desired", None, ours, None, &["record nothing"]),
+        ("value overwritten, another desired", Some("8"), ours, Some(-5), &["record nothing", theirs]),
+        ("value overwritten, none desired", Some("8"), ours, None, &["record nothing", theirs]),
+        ("value overwritten with the desired one", Some("8"), ours, Some(8), &["record nothing", theirs]),
+        ("foreign value, another desired", Some("8"), None, Some(-5), &[]),
+        ("foreign value, the same desired", Some("8"), None, Some(8), &[]),
+        ("foreign value, none desired", Some("8"), None, None, &[]),
+        ("value given up, one desired", None, up, Some(-5), &[]),
+        ("value given up, none desired", None, up, None, &[]),
+        ("value given up, then set by another client", Some("8"), up, Some(-5), &[]),
         ("a record that cannot be read", Some("-5"), Some("{"), Some(-6), &[]),
     ];
     for (label, present, managed, desired, expected) in table {
@@ -100,7 +100,7 @@ fn value_removed_three_times_in_an_hour_is_given_up() {
             let mut stripped = known(None, Some(&ours));
             let mut look = |version: String, stripped: &mut KnownPod| {
                 stripped.resource_version = version.into();
-                let mut wanted = write(stripped, Some(-5), &mut removals, after(minute * 60)).expect("it was stripped");
+                let mut wanted = write(stripped, Some(-5), &mut removals, after(minute * 60)).expect("a write is due");
                 if let Some(Action::PatchPod { pod, .. }) = wanted.sequence.first_mut() {
                     pod.resource_version = "7".into();
                 }

@@ -57,7 +57,7 @@ fn rewrite_of_foreign_value_counts_as_second_burst() {
     let again = |pod| ForeignWrite { replaced_ours: false, ..foreign_write(pod, "web") };
     let mut other_writers = OtherWriters::default();
     assert_eq!(note(&mut other_writers, &three, 0), []);
-    assert_eq!(note(&mut other_writers, &[again("a")], 9), [], "the same burst");
+    assert_eq!(note(&mut other_writers, &[again("a")], 9), [], "a write after 9 seconds is in the same burst");
     assert_eq!(note(&mut other_writers, &[again("a")], 60), [Scope::Set("web".into())]);
     // Two edits far apart.
     let mut other_writers = OtherWriters::default();
@@ -94,14 +94,14 @@ fn three_pods_indicate_a_controller_but_two_do_not() {
     let node = Scope::Node("n1".into());
     let table: &[(&str, &[ForeignWrite<'_>], Vec<Scope>)] = &[
         ("two pods", &[foreign_write("a", "web"), foreign_write("b", "api")], vec![]),
-        ("one pod often", &[foreign_write("a", "web"); 5], vec![]),
+        ("one pod written five times", &[foreign_write("a", "web"); 5], vec![]),
         (
             "three pods of one set pause the set",
             &[foreign_write("a", "web"), foreign_write("b", "web"), foreign_write("c", "web")],
             vec![Scope::Set("web".into())],
         ),
         (
-            "three of several sets",
+            "three pods of several sets pause the node",
             &[foreign_write("a", "web"), foreign_write("b", "web"), foreign_write("c", "api")],
             vec![node.clone()],
         ),

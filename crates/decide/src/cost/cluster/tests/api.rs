@@ -305,7 +305,7 @@ impl Api {
         panic!("writes did not converge: {:?}", cluster.pending_writes());
     }
 
-    /// Returns the merged nodes, given that Belay is paused in the scopes `down`.
+    /// Returns the nodes merged with their NodeClaims and NodePools, and with the scopes in which Belay is `paused`.
     fn merged_nodes(&self, down: &BTreeSet<Scope>) -> Nodes {
         let mut nodes = Nodes::new();
         for (name, told) in &self.nodes {

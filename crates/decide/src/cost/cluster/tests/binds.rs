@@ -28,7 +28,7 @@ fn admit_binding(api: &mut Api, cluster: &mut Cluster, name: &PodName, node: &st
 
 #[test]
 fn burst_bound_before_any_is_observed_needs_no_writes() {
-    for (label, is_seen) in [("seen as it was created", true), ("not seen at all", false)] {
+    for (label, is_seen) in [("pods observed at creation", true), ("pods not observed before binding", false)] {
         let (mut api, mut cluster) = zones();
         let names: Vec<PodName> = (0..30).map(|_| api.create("web")).collect();
         for name in names.iter().filter(|_| is_seen) {
@@ -40,13 +40,13 @@ fn burst_bound_before_any_is_observed_needs_no_writes() {
             .zip(["a1", "b1", "c1"].into_iter().cycle())
             .map(|(name, node)| admit_binding(&mut api, &mut cluster, name, node).expect("spread pods get a value"))
             .collect();
-        assert!(values.len() > 20, "{label}: each height has its own values: {values:?}");
+        assert!(values.len() > 20, "{label}: expected distinct values for each tier: {values:?}");
         for name in names.iter().rev() {
             api.sync_pod(&mut cluster, name);
         }
         cluster.reconcile(api.now);
         assert_eq!(cluster.pending_writes(), BTreeSet::new(), "{label}");
-        assert!(cluster.assumed.is_empty(), "{label}: all were seen");
+        assert!(cluster.assumed.is_empty(), "{label}: no pod should be assumed after all are observed");
         for name in &names {
             api.serve(name);
             api.sync_pod(&mut cluster, name);
@@ -68,7 +68,7 @@ fn burst_observed_while_binding_needs_no_writes() {
         admit_binding(&mut api, &mut cluster, name, node);
         lagging.push_back(name.clone());
         while lagging.len() > at % 5 {
-            let seen = lagging.pop_front().expect("it is not empty");
+            let seen = lagging.pop_front().expect("the queue is not empty");
             api.sync_pod(&mut cluster, &seen);
         }
         cluster.reconcile(api.now);
@@ -111,7 +111,7 @@ fn assumed_binding_is_removed_with_its_pod() {
         let alone = cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now);
         admit_binding(&mut api, &mut cluster, &gone, "a1");
         assert!(cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now) < alone);
-        // The pod is observed as bound and then deleted, or only as deleted.
+        // The pod's last observed state before its deletion is unbound if `is_observed`, and bound otherwise.
         if !is_seen {
             api.sync_pod(&mut cluster, &gone);
         }
@@ -219,7 +219,7 @@ fn binding_ignores_pods_awaiting_their_first_value() {
     let coming = api.create("web");
     let coming = api.pods[&coming].pod.clone();
     let alone = cluster.value_at_bind(&coming, "a1", api.now).expect("spread pods get a value");
-    assert_eq!(alone / 2048, -1, "treated as the first pod; the controller places the others later");
+    assert_eq!(alone / 2048, -1, "the pod should get the first tier, because pods without a value are ignored");
 }
 
 #[test]

@@ -127,7 +127,7 @@ fn exhausted_budget_removes_rank_only_after_settle() {
     api.now = cluster.next_reconcile(api.now);
     cluster.reconcile(api.now);
     assert_eq!(cluster.ranking().rank_of("a1"), None);
-    assert_eq!(cluster.pending_writes(), BTreeSet::from([shop("web-001")]), "its value is to be removed");
+    assert_eq!(cluster.pending_writes(), BTreeSet::from([shop("web-001")]), "the pod's value should be removed");
     // The budget allows disruptions again.
     cluster.put_budget(budget("web", ("app", "web")));
     cluster.reconcile(api.now);
@@ -219,7 +219,7 @@ fn extended_hold_expires_later() {
 fn unchanged_pod_is_up_to_date_even_if_blocked() {
     let (mut api, mut cluster) = one_node();
     let name = shop("web-001");
-    assert!(!cluster.is_up_to_date(api.pod(&name)), "it has yet to get its value");
+    assert!(!cluster.is_up_to_date(api.pod(&name)), "the pod has no value yet");
     api.settle(&mut cluster);
     for exhausted_since in [None, Some(after(-900))] {
         api.budgets.insert(shop("web"), Budget { exhausted_since, ..budget("web", ("app", "web")) });

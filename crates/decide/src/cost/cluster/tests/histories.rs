@@ -305,7 +305,7 @@ impl History {
             .iter()
             .map(|(name, known)| (known.pod.uid.clone(), desired_of(&self.cluster, name)))
             .collect();
-        assert_eq!(self.cluster.reconcile(self.api.now), ReconcileOutcome::default(), "nothing changed");
+        assert_eq!(self.cluster.reconcile(self.api.now), ReconcileOutcome::default(), "expected no further changes");
     }
 
     /// Returns whether a node has pods and a rank that none of their values encodes.
@@ -323,7 +323,7 @@ impl History {
         });
         let asking: BTreeMap<_, _> = asking.collect();
         for (name, what) in &asking {
-            assert!(look.pods.contains(name) || self.pending.get(name) == Some(what), "{name:?} asks for {what:?}");
+            assert!(look.pods.contains(name) || self.pending.get(name) == Some(what), "unreported: {name:?} {what:?}");
         }
         self.pending = asking;
     }

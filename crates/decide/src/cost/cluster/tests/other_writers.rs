@@ -73,14 +73,14 @@ fn controller_is_detected_by_pod_and_set_counts() {
     type Act = fn(&mut Api, &mut Cluster, &str);
     let edit: Act = |api, cluster, name| rewrite(api, cluster, name, "-7");
     let table: [(&str, Act, &[&str], Vec<Scope>); 8] = [
-        ("one pod is an edit", edit, &["web-001"], vec![]),
-        ("one pod again and again", edit, &["web-001", "web-001", "web-001", "web-001"], vec![]),
+        ("one pod is edited", edit, &["web-001"], vec![]),
+        ("one pod is edited four times", edit, &["web-001", "web-001", "web-001", "web-001"], vec![]),
         ("two pods", edit, &["web-001", "api-007"], vec![]),
         ("three pods of two sets on a node", edit, &["web-001", "web-002", "api-007"], vec![node("a1")]),
         ("three pods of two sets on two nodes", edit, &["web-001", "web-004", "api-007"], vec![]),
         ("three pods of one set on a node", edit, &["web-001", "web-002", "web-003"], vec![set("web")]),
         ("three pods of one set on two nodes", edit, &["web-001", "web-004", "web-005"], vec![set("web")]),
-        ("three stripped", strip, &["web-001", "web-002", "web-003"], vec![set("web")]),
+        ("values removed from three pods", strip, &["web-001", "web-002", "web-003"], vec![set("web")]),
     ];
     for (label, act, names, expected) in table {
         let (mut api, mut cluster) = settled_cluster();
@@ -135,7 +135,7 @@ fn paused_set_loses_values_on_every_node() {
         assert_eq!(cluster.pending_write("shop", name).map(|(_, value)| value), Some(None), "{name}");
     }
     for name in ["api-007", "api-008", "api-009"] {
-        assert_eq!(cluster.pending_write("shop", name), None, "{name} is of another set");
+        assert_eq!(cluster.pending_write("shop", name), None, "{name} belongs to a ReplicaSet that is not paused");
     }
     let coming = api.create("web");
     assert_eq!(cluster.value_at_bind(&api.pods[&coming].pod, "b1", api.now), None);
@@ -173,7 +173,7 @@ fn resumes_and_rewrites_values_after_quiet_period() {
     api.now = after(250);
     rewrite(&mut api, &mut cluster, "web-001", "6");
     api.settle(&mut cluster);
-    assert_eq!(cluster.next_reconcile(after(700)), after(850), "not only each five minutes");
+    assert_eq!(cluster.next_reconcile(after(700)), after(850), "the end of the pause should trigger a reconcile");
     for (seconds, is_over) in [(600, false), (849, false), (850, true)] {
         api.now = after(seconds);
         let expected = if is_over { vec![node("a1")] } else { vec![] };
@@ -298,7 +298,7 @@ fn edits_found_at_startup_do_not_cause_pause() {
     let (mut api, mut cluster) = settled_cluster();
     foreign_writes(&mut api, &mut cluster, ["web-001", "web-002", "api-007"], Some("5"));
     assert_eq!(pause_changes(&mut cluster, api.now), (vec![node("a1")], vec![]));
-    // Belay has not yielded any value yet.
+    // A new process starts before Belay has given up any of the rewritten pods.
     let mut begun = Cluster::new(api.options.clone(), PAUSE_PERIOD);
     for object in api.objects() {
         api.now += SignedDuration::from_secs(20);

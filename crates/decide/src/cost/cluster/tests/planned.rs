@@ -15,7 +15,7 @@ fn three_nodes() -> (Api, Cluster) {
     (api, cluster)
 }
 
-/// Publishes one plan per minute, cycling through `winners`. Returns the number of writes.
+/// Publishes one plan per minute, cycling through `planned_nodes`. Returns the number of writes.
 fn plans(api: &mut Api, cluster: &mut Cluster, minutes: usize, winners: &[&[&str]]) -> usize {
     let each = winners.iter().cycle().take(minutes).map(|nodes| {
         cluster.put_plan(&nodes.iter().map(|node| (*node).into()).collect::<Vec<_>>(), api.now);
@@ -36,7 +36,7 @@ fn order(cluster: &Cluster) -> Vec<&str> {
 fn consistently_planned_node_ranks_first_until_dropped() {
     let (mut api, mut cluster) = three_nodes();
     assert_eq!(plans(&mut api, &mut cluster, 5, &[&["full"]]), 0);
-    assert_eq!(plans(&mut api, &mut cluster, 6, &[&["full"]]), 20, "its own pods, once");
+    assert_eq!(plans(&mut api, &mut cluster, 6, &[&["full"]]), 20, "expected one write per pod on the planned node");
     assert_eq!(order(&cluster), ["full", "spare", "half"]);
     assert_eq!(plans(&mut api, &mut cluster, 5, &[&[]]), 0);
     assert_eq!(plans(&mut api, &mut cluster, 6, &[&[]]), 20);
@@ -49,7 +49,7 @@ fn flapping_plan_causes_no_writes() {
     let wavering: [&[&str]; 4] = [&["full"], &["full"], &["half"], &[]];
     assert_eq!(plans(&mut api, &mut cluster, 60, &wavering), 0);
     plans(&mut api, &mut cluster, 11, &[&["full"]]);
-    assert_eq!(plans(&mut api, &mut cluster, 60, &wavering), 0, "nor once its node is first");
+    assert_eq!(plans(&mut api, &mut cluster, 60, &wavering), 0, "expected no writes while the node ranks first");
 }
 
 #[test]

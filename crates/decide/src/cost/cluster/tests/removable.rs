@@ -4,7 +4,7 @@ use super::super::*;
 use super::api::*;
 use crate::testing::after;
 
-/// Creates a Karpenter node and an emptier node in a node group.
+/// Creates the Karpenter node `own`, and the emptier node `fixed` in a node group.
 fn mixed(pools: &[&str]) -> Api {
     let pools = (!pools.is_empty()).then(|| pools.iter().copied().map(Into::into).collect());
     let mut api = Api::new(Options { pools, ..Options::default() }).with_nodes(&[("own", "a"), ("fixed", "a")]);

@@ -23,7 +23,7 @@ pub(super) enum Step {
         set: usize,
         node: usize,
     },
-    /// With or without the webhook.
+    /// Binds a pod. If `valued`, the webhook sets its value.
     Bind {
         pod: usize,
         node: usize,
@@ -113,6 +113,7 @@ pub(super) enum Step {
     RemoveClaim {
         claim: usize,
     },
+    /// Sets whether the NodePool's consolidation is disabled, or deletes the NodePool if `still` is `None`.
     DisableConsolidation {
         pool: usize,
         still: Option<bool>,
@@ -146,6 +147,7 @@ pub(super) enum Step {
     Tick {
         seconds: i64,
     },
+    /// Advances time by `settles` whole settle periods, and reconciles.
     Settle {
         settles: i64,
         seconds: i64,
@@ -231,6 +233,7 @@ fn time_and_write_steps() -> impl Strategy<Value = Step> {
     ]
 }
 
+/// Generates steps, each with whether to reconcile after it and a seed for the order in which changes are delivered.
 pub(super) fn history() -> impl Strategy<Value = Vec<(Step, bool, u32)>> {
     let step = prop_oneof![5 => pod_steps(), 3 => object_steps(), 3 => time_and_write_steps()];
     vec((step, any::<bool>(), any::<u32>()), 1..90)

@@ -87,7 +87,7 @@ fn new_process_ranks_all_nodes_after_partial_writes() {
     let mut begun = api.cluster();
     begun.reconcile(api.now);
     assert_eq!(order(&begun).len(), 45);
-    assert_eq!(begun.pending_writes().len(), 3, "no more than were left");
+    assert_eq!(begun.pending_writes().len(), 3, "only the unwritten pods should need a write");
     write_all(&mut api, &mut begun);
     assert_eq!(order(&begun).into_iter().collect::<BTreeSet<_>>(), first.into_iter().collect());
 }

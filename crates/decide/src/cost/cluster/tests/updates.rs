@@ -30,17 +30,17 @@ fn node_reflects_all_node_claims_with_its_name() {
     let mut group = |change: &dyn Fn(&mut Cluster)| {
         change(&mut cluster);
         cluster.reconcile(api.now);
-        group_of(&cluster, "a1").expect("it is not protected")
+        group_of(&cluster, "a1").expect("the node is not protected")
     };
     let put = |claim: Claim| move |cluster: &mut Cluster| cluster.put_claim(claim.clone());
     let remove = |name: &'static str| move |cluster: &mut Cluster| cluster.remove_claim(name);
-    assert_eq!(group(&put(claim("one", None, true, true))), Group::Normal, "it names no node yet");
+    assert_eq!(group(&put(claim("one", None, true, true))), Group::Normal, "the NodeClaim has no node yet");
     assert_eq!(group(&put(claim("one", Some("a1"), false, true))), Group::Drifted);
     assert_eq!(group(&put(claim("one", Some("a1"), true, true))), Group::Draining);
     assert_eq!(group(&put(claim("two", Some("a1"), false, false))), Group::Draining, "the first is still deleting");
     assert_eq!(group(&put(claim("two", Some("a1"), false, true))), Group::Draining);
-    assert_eq!(group(&remove("one")), Group::Drifted, "the other is left");
-    assert_eq!(group(&put(claim("two", Some("b1"), false, true))), Group::Normal, "it is another node's");
+    assert_eq!(group(&remove("one")), Group::Drifted, "the drifted NodeClaim remains");
+    assert_eq!(group(&put(claim("two", Some("b1"), false, true))), Group::Normal, "the NodeClaim is for another node");
     assert_eq!(group(&put(claim("two", Some("a1"), false, true))), Group::Drifted);
     assert_eq!(group(&put(claim("two", None, false, true))), Group::Normal);
     assert_eq!(group(&remove("two")), Group::Normal);
@@ -103,11 +103,11 @@ fn pods_of_detached_set_are_not_related_pods() {
     for deployment in [None, Some("another-deployment".into())] {
         api.sets.get_mut("old-set").unwrap().deployment = deployment;
         api.sync(&mut cluster, &Object::Set("old-set".into()));
-        assert_eq!(first(&cluster).len(), 2, "nothing tells them apart");
+        assert_eq!(first(&cluster).len(), 2, "the two pods should tie without the related pod");
     }
     api.sets.get_mut("old-set").unwrap().deployment = Some("web-deployment".into());
     api.sync(&mut cluster, &Object::Set("old-set".into()));
-    assert_eq!(first(&cluster), ["new-002"], "it is back");
+    assert_eq!(first(&cluster), ["new-002"], "the reattached ReplicaSet's pod should be related again");
     cluster.remove_set("old-set");
     assert_eq!(first(&cluster).len(), 2);
 }
@@ -119,7 +119,7 @@ fn related_pods_are_counted_once_across_sets() {
     for known in api.sets.values_mut() {
         known.deployment = Some("web-deployment".into());
     }
-    // Three on one node and two on the other.
+    // The Deployment has three pods on `a1` and two on `a2`.
     let cluster = api.cluster();
     let batches = cluster.removal_order("new-set", after(0));
     assert_eq!(batches[0].iter().map(|pod| &*pod.name).collect::<Vec<_>>(), ["new-001"]);
@@ -152,17 +152,17 @@ fn irrelevant_changes_do_not_trigger_ranking() {
     let mut cluster = api.cluster();
     api.settle(&mut cluster);
     let changes: [Change<'_>; 7] = [
-        ("nothing", &|_| {}),
-        ("a version", &|api| api.change(&shop("web-001"), |_| {})),
+        ("no change", &|_| {}),
+        ("a new resource version", &|api| api.change(&shop("web-001"), |_| {})),
         ("labels that no budget selects by", &|api| {
             api.change(&shop("web-001"), |known| known.labels = labels(&[("app", "web"), ("x", "y")]));
         }),
         ("a restart", &|api| api.change(&shop("web-001"), |known| known.pod.restarts += 1)),
-        ("a time in the future", &|api| {
+        ("time passes within the settle period", &|api| {
             api.now += SignedDuration::from_secs(200);
         }),
-        ("replicas", &|api| api.set("web").replicas += 1),
-        ("a budget that is the same", &|api| {
+        ("a new replica count", &|api| api.set("web").replicas += 1),
+        ("an unchanged PodDisruptionBudget", &|api| {
             let again = budget("web", ("app", "web"));
             api.budgets.insert(shop("web"), again);
         }),
@@ -175,7 +175,7 @@ fn irrelevant_changes_do_not_trigger_ranking() {
     // A relevant change does trigger a ranking.
     api.node("a1").node.unschedulable = true;
     api.sync_all(&mut cluster);
-    let ranked = cluster.reconcile(api.now).ranked.expect("a cordon matters");
+    let ranked = cluster.reconcile(api.now).ranked.expect("a cordon triggers a ranking");
     assert!(ranked.new_order || ranked.changed_nodes == 0, "{ranked:?}");
     assert_eq!(group_of(&cluster, "a1"), Some(Group::Draining));
     // A new five-minute period triggers one full reconcile.
@@ -192,7 +192,7 @@ fn next_reconcile_is_at_next_settle_boundary() {
         assert_eq!(cluster.next_reconcile(after(seconds)), after(due), "{seconds}");
     }
     let short = Options { settle: SignedDuration::from_millis(5), ..Options::default() };
-    assert_eq!(Cluster::new(short, PAUSE_PERIOD).next_reconcile(after(7)), after(8), "a second at least");
+    assert_eq!(Cluster::new(short, PAUSE_PERIOD).next_reconcile(after(7)), after(8), "the minimum period is 1 second");
     assert_eq!(cluster.next_reconcile(Timestamp::MAX), Timestamp::MAX);
 }
 
@@ -202,16 +202,16 @@ fn pods_of_unknown_set_keep_their_values() {
     api = api.with_set("web", &[("a1", 1), ("b1", 1)]);
     let mut cluster = api.cluster();
     api.settle(&mut cluster);
-    let set = api.sets.remove("web-set").expect("it is there");
+    let set = api.sets.remove("web-set").expect("the ReplicaSet exists");
     // A new process that has not observed the ReplicaSet yet.
     let mut begun = api.cluster();
     begun.reconcile(api.now);
-    assert_eq!(begun.pending_writes(), BTreeSet::new(), "they keep what they have");
+    assert_eq!(begun.pending_writes(), BTreeSet::new(), "the pods should keep their values");
     api.node("a1").keep = Some(KeepReason::DoNotDisrupt);
     for cluster in [&mut cluster, &mut begun] {
         api.relist(cluster);
         cluster.reconcile(api.now);
-        assert_eq!(cluster.pending_writes(), BTreeSet::new(), "also where its node changed");
+        assert_eq!(cluster.pending_writes(), BTreeSet::new(), "a pod should keep its value if its node changes");
         cluster.put_set(set.clone());
         cluster.reconcile(api.now);
         assert_eq!(cluster.pending_writes(), BTreeSet::from([shop("web-001")]));
@@ -355,5 +355,5 @@ fn changes_between_reconcile_steps_are_not_lost() {
         }
         steps += 1;
     }
-    assert!(steps > 4, "nodes and ReplicaSets took several steps: {steps}");
+    assert!(steps > 4, "expected several steps for nodes and ReplicaSets, got {steps}");
 }
