@@ -93,7 +93,7 @@ impl<'a> Drain<'a> {
     ) -> Self {
         let goes_on = |memory: &LocalHoldState| now.uptime.saturating_sub(memory.last) < abandon_after.unsigned_abs();
         let memory = memory.copied().filter(goes_on);
-        // This replica has received requests continuously since this time, whether or not they could be recorded.
+        // The time since which this replica has received requests continuously, whether or not they could be recorded.
         let since = memory.map_or(now.wall, |memory| memory.first.wall.min(now.wall));
         let (hold, record) = match hold {
             Some(hold) if since < ends_at(hold, abandon_after) => (Some(hold), deployment.record_for(hold)),
@@ -111,7 +111,7 @@ impl<'a> Drain<'a> {
     }
 
     /// Returns the hold, unless it ended as `NotNeeded` or `Abandoned`. In those cases a new request for a protected
-    /// pod is held again until the original deadline.
+    /// pod is held again, until the original deadline.
     pub fn effective_hold(&self) -> Option<&'a HoldView> {
         self.hold.filter(|hold| !matches!(hold.status.outcome, Some(Outcome::NotNeeded | Outcome::Abandoned)))
     }

@@ -42,8 +42,8 @@ pub struct NodeRemoval {
 }
 
 impl NodeRemoval {
-    /// Updates the previous state `before` with the current signals. `since` is kept if the softness and notice period
-    /// are unchanged, even if the signal is a different one. Otherwise `since` is reset to `now`.
+    /// Updates the `previous` state with the current signals. `since` is kept if the softness and notice period are
+    /// unchanged, even if the signal is a different one. Otherwise `since` is reset to `now`.
     pub fn observe(before: Option<&Self>, judged: SignalSummary, now: Timestamp) -> Self {
         let goes_on = before.filter(|before| before.soft == judged.soft && before.notice == judged.notice);
         let since = goes_on.map_or(now, |before| before.since);

@@ -77,7 +77,7 @@ fn client_gives_up_only_if_wait_exceeds_its_limit() {
     assert!(CLUSTER_AUTOSCALER.gives_up_before(two_minutes + Duration::from_secs(1)));
     assert!(!CLUSTER_AUTOSCALER.gives_up_before(two_minutes));
     assert!(DESCHEDULER.gives_up_before(Duration::from_secs(1)));
-    assert!(!KUBECTL.gives_up_before(Duration::from_hours(999)), "its --timeout is unknown");
+    assert!(!KUBECTL.gives_up_before(Duration::from_hours(999)), "kubectl's --timeout is unknown");
 }
 
 #[test]

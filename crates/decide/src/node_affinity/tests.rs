@@ -40,7 +40,7 @@ fn new_pod_gets_only_a_preferred_node_affinity() {
         );
         assert_eq!(patch(&nodes, Some(&expected)), [], "reinvocation adds nothing");
     }
-    assert_eq!(patch(&avoided(Phase::Completed, &["node-7"]), None), [], "no handover runs");
+    assert_eq!(patch(&avoided(Phase::Completed, &["node-7"]), None), [], "a completed handover adds no affinity");
 }
 
 #[test]
@@ -84,8 +84,8 @@ fn the_patch_adds_only_what_is_absent() {
     let end = format!("{list}/-");
     let table = [
         ("null affinity", Value::Null, Some("/spec/affinity")),
-        ("another kind", json!({"podAntiAffinity": {}}), Some("/spec/affinity/nodeAffinity")),
-        ("an empty kind", json!({"nodeAffinity": {}}), Some(&*list)),
+        ("only podAntiAffinity", json!({"podAntiAffinity": {}}), Some("/spec/affinity/nodeAffinity")),
+        ("an empty nodeAffinity", json!({"nodeAffinity": {}}), Some(&*list)),
         ("existing terms", json!({"nodeAffinity": {PREFERRED: [{"weight": 1}]}}), Some(&*end)),
         ("malformed nodeAffinity", json!({"nodeAffinity": "x"}), None),
         ("malformed term list", json!({"nodeAffinity": {PREFERRED: {}}}), None),

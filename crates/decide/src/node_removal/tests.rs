@@ -27,7 +27,7 @@ fn hardest_and_most_urgent_signal_wins() {
     let soft = "DeletionCandidateOfClusterAutoscaler";
     let spot = "aws-node-termination-handler/spot-itn";
     let table = [
-        ("nothing", node(false, &[], &["Ready"]), &none, None),
+        ("no signal", node(false, &[], &["Ready"]), &none, None),
         ("other taints", node(false, &["dedicated", "node.kubernetes.io/not-ready"], &[]), &none, None),
         ("a cordon", node(true, &[], &[]), &none, Some(("cordoned", false, None))),
         ("a taint", node(false, &["x", "karpenter.sh/disrupted"], &[]), &none, Some(("Karpenter", false, None))),
@@ -115,7 +115,7 @@ fn start_time_is_kept_while_signals_are_equivalent() {
     assert_eq!(urgent.until(), Some(after(110)), "the notice period starts when the signal is observed");
     assert_eq!(NodeRemoval::observe(Some(&urgent), noticed(), after(30)).until(), Some(after(110)));
     let weak = NodeRemoval::observe(None, soft(), START);
-    assert_eq!(NodeRemoval::observe(Some(&weak), hard(), after(40)).since, after(40), "it was only soft before");
+    assert_eq!(NodeRemoval::observe(Some(&weak), hard(), after(40)).since, after(40), "a hard signal resets the time");
 }
 
 #[test]

@@ -58,9 +58,9 @@ fn restart_requires_one_replica_and_a_lossless_strategy() {
         ("one replica that surges", 1, false, surging, Ok(())),
         ("one replica, Recreate", 1, false, Strategy::Recreate, Ok(())),
         ("paused", 1, true, surging, Err(Unsupported::Paused)),
-        ("zero", 0, false, surging, Err(Unsupported::ZeroReplicas)),
-        ("three", 3, false, surging, Err(Unsupported::MoreThanOneReplica(3))),
-        ("lossy", 1, false, lossy, Err(Unsupported::LossyStrategy)),
+        ("zero replicas", 0, false, surging, Err(Unsupported::ZeroReplicas)),
+        ("three replicas", 3, false, surging, Err(Unsupported::MoreThanOneReplica(3))),
+        ("a lossy strategy", 1, false, lossy, Err(Unsupported::LossyStrategy)),
     ];
     for (name, replicas, paused, strategy, expected) in table {
         let target = DeploymentView { replicas, paused, strategy, ..deployment("shop", "web") };
@@ -97,9 +97,9 @@ fn scale_requires_autoscaler_headroom_unless_already_surged() {
         ("below the maximum", 3, autoscaler(None, false), Ok(())),
         ("at the maximum", 4, autoscaler(None, false), full),
         ("paused", 3, autoscaler(None, true), Err(Unsupported::AutoscalerPaused)),
-        ("its own surge", 4, autoscaler(of(&ours, 1), false), Ok(())),
-        ("its own surge, minimum already restored", 4, autoscaler(of(&ours, 0), false), Ok(())),
-        ("a surge of its predecessor", 4, autoscaler(of("other", 1), false), full),
+        ("the workload's surge", 4, autoscaler(of(&ours, 1), false), Ok(())),
+        ("the workload's surge, minimum already restored", 4, autoscaler(of(&ours, 0), false), Ok(())),
+        ("another workload's surge", 4, autoscaler(of("other", 1), false), full),
     ];
     for (name, replicas, autoscaler, expected) in table {
         assert_eq!(supported(&target(replicas), &with_mode(Mode::Scale), Some(&autoscaler)), expected, "{name}");
@@ -127,8 +127,8 @@ fn restart_ignores_surge_replicas() {
         ("raised from two", 3, Some(surge(2, 1)), Err(Unsupported::MoreThanOneReplica(2))),
         ("changed by another client", 3, Some(surge(1, 1)), Err(Unsupported::MoreThanOneReplica(3))),
         ("already restored", 2, Some(surge(1, 0)), Err(Unsupported::MoreThanOneReplica(2))),
-        ("another workload's", 2, Some(others), Err(Unsupported::MoreThanOneReplica(2))),
-        ("none", 2, None, Err(Unsupported::MoreThanOneReplica(2))),
+        ("another workload's surge", 2, Some(others), Err(Unsupported::MoreThanOneReplica(2))),
+        ("no surge", 2, None, Err(Unsupported::MoreThanOneReplica(2))),
     ];
     for (name, replicas, surge, expected) in table {
         let target = DeploymentView { surge, replicas, strategy, ..deployment("shop", "web") };

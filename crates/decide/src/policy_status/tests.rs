@@ -100,7 +100,7 @@ fn conditions_report_whether_targets_are_protected() {
             [(Some(true), "Supported"), (Some(true), "SurgingStrategy"), (Some(false), "GovernedByAnotherPolicy")],
         ),
         (
-            "nothing found",
+            "no target found",
             None,
             vec![],
             [(Some(false), "TargetNotFound"), (None, "TargetNotFound"), (Some(false), "TargetNotFound")],

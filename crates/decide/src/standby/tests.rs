@@ -19,10 +19,10 @@ fn assigned(replicas: &str) -> String {
 #[test]
 fn both_groups_are_filled_with_two_or_more_replicas() {
     for (name, replicas, expected) in [
-        ("new ones", "x- x- x-", "0a 1b 2a"),
+        ("new replicas", "x- x- x-", "0a 1b 2a"),
         ("already assigned", "xa xb xb xb", ""),
-        ("alone", "xb", ""),
-        ("one is replaced", "xa xb! x-", "2b"),
+        ("a single replica", "xb", ""),
+        ("a replica is replaced", "xa xb! x-", "2b"),
         ("scaled down to one group", "xa xa", "0b"),
         ("a rollout", "xb ya y-", "2b"),
         ("an unknown label value", "xa xq", "1b"),

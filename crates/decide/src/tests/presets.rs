@@ -126,7 +126,7 @@ fn recreated_arc_runner_pod_ignores_previous_job() {
 fn only_arc_retires_idle_owners() {
     for written in preset_rules() {
         let retires = written.on_idle == OnIdle::DeleteOwner;
-        assert_eq!(retires, written.name == "arc-runner", "{}: the owner's finalizer must save jobs", written.name);
+        assert_eq!(retires, written.name == "arc-runner", "{}: only ARC's finalizer protects jobs", written.name);
     }
 }
 

@@ -75,7 +75,8 @@ pub fn resolve(
     let label = |record| RaisedField::Replicas.label(record);
     match (&record, &copy) {
         (Some(one), Some(other)) => {
-            // The record is newer if it was written by a Belay version that does not maintain the copy.
+            // The record is newer if it was written by a Belay version that does not maintain the copy. Otherwise the
+            // copy wins if they differ, because `rollout undo` can restore an old record but keeps the label.
             let is_newer = one.revision.is_none() && one.since >= other.since;
             if is_newer || label(one) == label(other) { record } else { copy }
         }
@@ -157,7 +158,7 @@ impl SurgeRecord {
         Self { surge, awaited, ..self.clone() }
     }
 
-    /// Returns the record with `less` fewer replicas and updated pod lists.
+    /// Returns the record with the surge reduced by `reduction` replicas, and with updated pod lists.
     #[must_use]
     pub fn lowered(&self, less: i32, awaited: Vec<String>, released: Vec<String>) -> Self {
         Self { surge: self.surge.saturating_sub(less), awaited, released, ..self.clone() }

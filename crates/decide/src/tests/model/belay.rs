@@ -115,7 +115,7 @@ impl World {
     pub(super) fn request_eviction(&mut self, ask: EvictionAttempt) -> Option<Answer> {
         let (decision, now, seen) = self.answer(&ask, false)?;
         let again = self.answer(&ask, true).map(|(decision, ..)| decision);
-        assert_eq!(again.as_ref(), Some(&decision), "the same input gives the same answer, in any order of the caches");
+        assert_eq!(again.as_ref(), Some(&decision), "the decision depends on the order of objects in the caches");
 
         let victim = self.api.pods[ask.pod].view.clone();
         self.check_decision(&ask, &victim, &decision, now, &seen);
@@ -130,7 +130,8 @@ impl World {
                 .iter()
                 .find(|hold| hold.spec.victim_uid == spec.victim_uid)
                 .map(crate::view::hold::HoldView::object);
-            // With a stale view of an earlier drain's hold, the hold is not replaced and this record is lost.
+            // `create_hold` only replaces the version of an earlier drain's hold that the replica has cached. If the cached
+            // version is stale, the stored hold remains and this record is lost.
             let stays = self.api.hold_of(&spec.victim_uid).filter(|hold| Some(hold.object()) != earlier);
             self.invariants.durable &= stays.is_none_or(|hold| after(self.time) < hold.spec.deadline);
             if self.config.prompt_records {
@@ -196,7 +197,7 @@ impl World {
         let now = after(self.time + leader.offset);
         let seen = leader.cache.read(&self.history, lag);
         let plan = self.plan(&seen, now, false);
-        assert_eq!(self.plan(&seen, now, true), plan, "the same input gives the same plan, in any order of the caches");
+        assert_eq!(self.plan(&seen, now, true), plan, "the plan depends on the order of objects in the caches");
         check_plan(&plan, &seen);
         let mut writes = 0;
         for sequence in plan.sequences {
@@ -245,7 +246,7 @@ impl World {
                     return false;
                 };
                 let gone = sets.remove(index);
-                assert!(gone.desired == 0 && sets.iter().any(|set| set.release == gone.release), "{gone:?} is needed");
+                assert!(gone.desired == 0 && sets.iter().any(|set| set.release == gone.release), "still needed: {gone:?}");
             }
             Action::PatchTemplate { deployment, slot, records, .. } => {
                 let target = &mut self.api.deployment;
@@ -255,7 +256,8 @@ impl World {
                 assert_ne!(target.slot, slot, "a template patch that changes nothing");
                 let victim = self.invariants.check_patch(&target.records, &records);
                 let phase = self.api.hold_of(&victim).map(|hold| hold.status.phase);
-                // An unschedulable restart is reverted even after the release, but no restart starts then.
+                // Belay reverts a restart whose replacement is unschedulable even after the release, but it never starts a
+                // restart after the release.
                 let taken_back = records.iter().any(|record| record.victim == victim && record.rolled_back);
                 let last = if taken_back { Phase::Completed } else { Phase::Active };
                 assert!(phase.is_some_and(|phase| phase <= last), "the template was changed for {victim}: {phase:?}");

@@ -150,7 +150,7 @@ impl Api {
         self.pods.iter().filter(|pod| pod.view.phase == PodPhase::Running).count()
     }
 
-    /// Returns the current objects, sharing unchanged ones with `before`.
+    /// Returns the current objects, sharing unchanged ones with `previous`.
     pub(super) fn state(&self, before: Option<&ClusterState>) -> ClusterState {
         fn shared<T: PartialEq>(before: Option<&Rc<T>>, now: T) -> Rc<T> {
             before.filter(|before| ***before == now).map_or_else(|| Rc::new(now), Rc::clone)

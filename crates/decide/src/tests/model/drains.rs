@@ -70,7 +70,7 @@ impl Drain {
 
         let mut second = 0;
         while world.api.pod(&victim).is_some() {
-            assert!(second < usize::try_from(world.config.limit).unwrap(), "the victim is still there");
+            assert!(second < usize::try_from(world.config.limit).unwrap(), "the held pod outlived the deadline");
             if let Some((_, strips)) = self.release.filter(|(at, _)| *at == second) {
                 world.apply_user_action(UserAction::Deploy { strips });
             }
@@ -107,8 +107,8 @@ impl Drain {
 }
 
 impl World {
-    /// Requests an eviction, and checks that it is only allowed if a replacement is available. `alone` means that
-    /// there is no concurrent rollout.
+    /// Requests an eviction, and checks that it is only allowed if a replacement is available. `no_rollout` means that
+    /// no user rolls out the Deployment during the drain.
     fn request_eviction_checked(&mut self, ask: EvictionAttempt, alone: bool) {
         let victim = self.api.pods[ask.pod].view.clone();
         let served = self.api.has_available_replacement(&victim, after(self.time));
@@ -121,11 +121,11 @@ impl World {
         }
     }
 
-    /// Checks that a pod is available (RollingUpdate, if `alone`), or that at most one pod is running (Recreate).
+    /// Checks that a pod is available (RollingUpdate, if `no_rollout`), or that at most one pod is running (Recreate).
     fn check_service(&self, alone: bool) {
         let now = after(self.time);
         if self.config.recreate {
-            assert!(self.api.running() <= 1, "{} pods run", self.api.running());
+            assert!(self.api.running() <= 1, "{} pods are running concurrently with Recreate", self.api.running());
         } else if alone {
             let serves = |pod: &PodView| !pod.terminating && pod.is_available(self.config.min_ready, now);
             assert!(self.api.pods.iter().any(|pod| serves(&pod.view)), "no pod is available");
@@ -148,7 +148,7 @@ proptest! {
 /// Requests eviction of the only pod until it is deleted, with no failures.
 fn hand_over(world: &mut World, second_asked: &mut usize) {
     let victim = world.api.pods[0].view.clone();
-    let node = NODES.iter().position(|node| victim.node.as_deref() == Some(*node)).expect("it is bound");
+    let node = NODES.iter().position(|node| victim.node.as_deref() == Some(*node)).expect("the pod is bound");
     world.apply_user_action(UserAction::Cordon(node));
     while world.api.pod(&victim.uid).is_some() {
         *second_asked += 1;

@@ -85,7 +85,7 @@ impl World {
     }
 
     /// Requests eviction of every held pod once per second, with no further failures, and checks that all are released
-    /// within the limit. `led` is whether a leader is running.
+    /// within the limit.
     fn drain_to_the_end(&mut self, led: bool) {
         let until = self.time + i64::from(self.config.limit) + 1;
         loop {

@@ -61,7 +61,7 @@ impl Default for Invariants {
 pub(super) fn check_hold_update(before: &HoldStatus, now: &HoldStatus) {
     let guards =
         matches!(&*now.reason, "Restarting" | "RollingBack") || now.message.contains("rolling back the restart");
-    assert!(before != now || guards, "a write that changes nothing, and guards nothing");
+    assert!(before != now || guards, "a status write changed nothing and precedes no restart or rollback");
     assert!(before.phase <= now.phase, "a hold went back from {:?} to {:?}", before.phase, now.phase);
     if before.phase.is_released() {
         assert_eq!((before.outcome, before.released_at), (now.outcome, now.released_at), "the outcome was rewritten");
@@ -167,7 +167,8 @@ impl World {
         let limit = i64::from(self.config.limit);
         assert!(self.time - first < limit, "one replica held for {} s, the limit being {limit} s", self.time - first);
 
-        // It never holds at or after a recorded deadline by its own clock, or beyond the grace period without a record.
+        // A replica never holds at or after a recorded deadline by its own clock, or beyond the grace period without a
+        // record.
         let hold = seen.holds.iter().find(|hold| hold.spec.victim_uid == uid);
         let memory = self.replicas[ask.replica].memory.get(&uid);
         let Drain { hold, record, .. } =

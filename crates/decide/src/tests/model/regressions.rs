@@ -24,7 +24,7 @@ fn held_with(recreate: bool, on_failure: OnFailure, startup: Option<i64>) -> (Wo
 
 /// Returns a lag of `steps` for holds only.
 fn holds_behind(steps: usize) -> Lag {
-    [0, 0, 0, 0, u8::try_from(steps).expect("few steps")]
+    [0, 0, 0, 0, u8::try_from(steps).expect("the lag fits in a u8")]
 }
 
 #[test]
@@ -56,9 +56,9 @@ fn stale_hold_does_not_roll_back_a_finished_handover() {
     let slot = world.api.deployment.slot.clone();
     // The deadline passes while the other leader has stale pods, nodes and holds.
     world.advance(20);
-    let behind = u8::try_from(world.history.len() - before).expect("few steps");
+    let behind = u8::try_from(world.history.len() - before).expect("the lag fits in a u8");
     world.run_controller(1, [0, 0, behind, behind, behind], None);
-    assert_eq!(world.api.deployment.slot, slot, "the template was reverted");
+    assert_eq!(world.api.deployment.slot, slot, "the pod template must not be reverted");
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn stale_deployment_is_not_reported_as_reverted() {
     world.run_controller(0, FRESH, None);
     world.round();
     world.run_controller(0, FRESH, None);
-    let behind = u8::try_from(world.history.len() - 1 - before).expect("few steps");
+    let behind = u8::try_from(world.history.len() - 1 - before).expect("the lag fits in a u8");
     world.run_controller(1, [behind, 0, 0, 0, 0], None);
     assert_eq!(world.api.hold_of(&victim).map(|hold| hold.status.phase), Some(Phase::Active));
 }
@@ -81,7 +81,7 @@ fn an_undo_to_the_failed_revision_is_not_rolled_back_again() {
     world.advance(20);
     world.run_controller(0, FRESH, None);
     world.round();
-    assert_eq!(world.api.deployment.slot, None, "it is rolled back once");
+    assert_eq!(world.api.deployment.slot, None, "the restart should have been rolled back");
     // `undo` restores the failed revision's records with its template, and those do not include the rollback.
     world.apply_user_action(UserAction::StripBoth);
     world.apply_user_action(UserAction::Undo);
@@ -117,7 +117,7 @@ fn rollout_during_recreate_restart_is_not_reported_as_reverted() {
     // The rollout removes the slot, so the template's slot matches the old ReplicaSet again. No newer one is created.
     world.apply_user_action(UserAction::Deploy { strips: true });
     world.roll_out();
-    let behind = u8::try_from(world.history.len() - 1 - before).expect("few steps");
+    let behind = u8::try_from(world.history.len() - 1 - before).expect("the lag fits in a u8");
     world.run_controller(1, [0, 0, behind, 0, 0], None);
     assert_eq!(world.api.hold_of(&victim).and_then(|hold| hold.status.outcome), None);
 }
