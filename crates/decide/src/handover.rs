@@ -1,7 +1,8 @@
 //! Handovers: making a replacement pod available before the held pod is evicted.
 //!
-//! [`situation`] computes a workload's state relative to one held pod. The webhook responds based on that state, and
-//! the controller acts on it. [`reconcile`] takes a workload and its holds, and returns the controller's actions.
+//! A *held pod* is a pod whose eviction Belay is denying. [`situation`] computes a workload's state relative to one
+//! held pod. The webhook responds based on that state, and the controller acts on it. [`reconcile`] takes a workload
+//! and its holds, and returns the controller's actions.
 
 mod held;
 mod hold_status;

@@ -292,7 +292,7 @@ struct Bounds {
 }
 
 impl Bounds {
-    /// Combines all sources. `until` is the termination time of the pod's node, if known.
+    /// Combines all sources. `node_deadline` is the termination time of the pod's node, if known.
     fn earliest(
         memory: &LocalHoldState,
         hold: Option<&HoldView>,

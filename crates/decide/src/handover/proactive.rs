@@ -223,7 +223,7 @@ fn create_proactive_hold(
 fn should_withdraw(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView, victim: Option<&PodView>) -> bool {
     let spec = &hold.spec;
     let is_ours = spec.workload.uid == workload.deployment.uid;
-    // If the protection was removed, the hold is released instead.
+    // Also true if the protection was removed. The last condition below excludes that case, so the hold is released.
     let stays = !is_triggered_by_node(input, &spec.victim_node);
     let serves = victim.is_some_and(|victim| !victim.terminating);
     let is_idle = |protection: &Protection| {

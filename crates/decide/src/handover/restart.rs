@@ -128,7 +128,7 @@ fn victim_gone(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView) -> V
     let (deployment, now) = (workload.deployment, input.now);
     let of_victim = Some(hold.spec.victim_hash.as_str());
     let soon = now.saturating_add(CLOCK_SKEW).unwrap_or(now);
-    // Pods of the held pod's own revision do not count, because they were created after it was deleted.
+    // Pods of the held pod's own revision are not replacements: the ReplicaSet created them after it was deleted.
     let has_successor = workload
         .active_pods()
         .any(|pod| pod.template_hash.as_deref() != of_victim && pod.is_available(deployment.min_ready_seconds, soon));

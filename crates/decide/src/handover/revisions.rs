@@ -93,8 +93,8 @@ pub(super) fn roll_back_if_stuck(
     withdrawn(why)
 }
 
-/// Deletes empty ReplicaSets that differ from a later one only in the slot annotation. This leaves one revision per
-/// application version, as if there had been no restarts.
+/// Deletes empty ReplicaSets that differ from a later one only in the slot annotation (`belay.dev/restart`, which Belay
+/// changes to restart a Deployment). This leaves one revision per application version, as if there were no restarts.
 pub(super) fn prune(input: &Input<'_>, workload: &Workload<'_>, plan: &mut Plan) {
     let deployment = workload.deployment;
     let is_handing_over = input.holds.iter().any(|(hold, _)| !hold.status.phase.is_released());

@@ -208,7 +208,7 @@ fn denial_includes_replacement_name_and_deadline() {
     });
     let decision = Case::new(scene).decide();
     assert_eq!(
-        decision.answer.held().expect("it is held").message,
+        decision.answer.held().expect("the eviction should be held").message,
         "belay: holding web-7d9f8c5b6d-x2x4v: replacement pod web-58c6f7d9b8-q9m2k is not available yet \
          (minReadySeconds: 30); released by 14:05:10Z at the latest"
     );
@@ -220,9 +220,9 @@ fn retry_after_is_set_only_when_release_is_near() {
         Case::new(Scene::ready_for(seconds).with(|scene| scene.deployment.min_ready_seconds = 30).with(bend))
     };
     let table = [
-        ("three seconds are near", ready(27, |_| ()), Some(1)),
-        ("one second is near", ready(29, |_| ()), Some(1)),
-        ("four seconds are not", ready(26, |_| ()), None),
+        ("available in three seconds", ready(27, |_| ()), Some(1)),
+        ("available in one second", ready(29, |_| ()), Some(1)),
+        ("available in four seconds", ready(26, |_| ()), None),
         ("an unready pod may never become ready", ready(29, |scene| scene.replacement().ready_since = None), None),
         ("the replacement's node is being removed", ready(29, |scene| scene.leaving.push("node-2")), None),
     ];
@@ -259,10 +259,10 @@ fn earliest_known_deadline_applies() {
     let at = |seconds: i64| (after(seconds), after(seconds + 600));
     // The time of the first request according to the hold, the record on the Deployment and this replica's memory.
     let table = [
-        ("only this replica knows", None, None, Some(-20), at(-20)),
+        ("only this replica remembers an earlier request", None, None, Some(-20), at(-20)),
         ("no earlier request", None, None, None, at(0)),
         ("the hold is older", Some(-50), None, Some(-20), at(-50)),
-        ("the replica is older", Some(-20), None, Some(-50), at(-50)),
+        ("the replica's memory is older", Some(-20), None, Some(-50), at(-50)),
         ("the record on the Deployment is older", Some(-20), Some(-90), None, at(-90)),
         ("the hold was deleted, the record stayed", None, Some(-90), None, at(-90)),
         ("a hold from a clock that runs ahead", Some(3000), None, Some(-20), at(-20)),
@@ -298,9 +298,9 @@ fn unrecorded_hold_ends_after_grace_period() {
     let table = [
         ("held within the grace period", aged(29, Scene::quiet()), "AwaitingRestart"),
         ("allowed after the grace period", aged(30, Scene::quiet()), "NotRecorded"),
-        ("a hold that is seen bounds it instead", aged(30, Scene::requested()), "AwaitingRestart"),
+        ("the grace period does not apply with an EvictionHold", aged(30, Scene::requested()), "AwaitingRestart"),
         (
-            "the record on the Deployment bounds it as well",
+            "the grace period does not apply with a record on the Deployment",
             aged(30, Scene::starting().with(|scene| scene.holds.clear())),
             "ReplacementStarting",
         ),

@@ -93,7 +93,8 @@ impl<'a> Capacity<'a> {
         i32::try_from(self.available_without(victim, record.since)).unwrap_or(i32::MAX) >= record.floor
     }
 
-    /// Returns how many pods must be available to release a pod, for a surge that starts now from `base` replicas.
+    /// Returns the *floor*: how many pods must be available to release a pod, for a surge that starts now from `base`
+    /// replicas.
     pub(super) fn floor(&self, base: i32) -> i32 {
         let available = i32::try_from(self.available()).unwrap_or(i32::MAX);
         available.min(base).max(1)

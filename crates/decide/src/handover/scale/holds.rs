@@ -85,7 +85,7 @@ pub(super) fn classify<'a>(
     };
     victims.missing_holds.extend(unseen.into_iter().filter(|uid| !is_gone(uid)));
     victims.urgent = victims.missing_holds.iter().any(|uid| will_be_recreated(input, workload, uid));
-    // If a hold was deleted, the start of the surge is the only known request time.
+    // For a pod whose hold was deleted, the start of the surge is the only known request time.
     let is_kept = !victims.released_uids.is_empty() || !victims.missing_holds.is_empty();
     victims.last_requested = record.filter(|_| is_kept).map(|record| record.since);
     let mut spent = 0;
@@ -262,8 +262,8 @@ pub(super) fn wait(
 ) {
     plan.wake(open.hold.spec.deadline);
     let OpenHold { hold, .. } = open;
-    // A hold whose surge has disappeared is treated as interrupted. Record the surge in the hold only if the surge
-    // record lists the pod, because such a surge cannot end before the hold by mistake.
+    // A hold that records a surge is treated as interrupted if that surge disappears. So record the surge in the hold
+    // only if the surge record lists the pod: Belay never ends such a surge while the hold is open.
     let surge =
         ScaleTarget::for_workload(workload).record.filter(|record| record.awaited.contains(&hold.spec.victim_uid));
     let restarted_at = hold.status.restarted_at.or(surge.map(|record| record.since));

@@ -204,7 +204,8 @@ impl Step<'_> {
             if !next.is_empty() {
                 return next;
             }
-            // A hold that refers to this surge would treat its end as an interruption, so wait until the next can start.
+            // A hold that refers to this surge would treat its end as an interruption. Keep the surge record until the
+            // next surge can start.
             let goes_on = open.iter().any(|open| is_listed(open) && open.hold.status.restarted_at.is_some());
             return if goes_on { Vec::new() } else { self.end("no held pods remain") };
         }
@@ -334,7 +335,7 @@ impl Step<'_> {
         Some(removable(spare))
     }
 
-    /// Releases a pod and scales down by `less` replicas.
+    /// Releases a pod and scales down by `scale_down_by` replicas.
     fn release_pod(&self, record: &SurgeRecord, next: &OpenHold<'_>, less: i32) -> Vec<Action> {
         let mut steps = vec![self.scale_down(record, less, Some(&next.victim.uid))];
         // With an autoscaler, the hold remains open until the replica count follows the lowered minimum.
@@ -344,9 +345,10 @@ impl Step<'_> {
         steps
     }
 
-    /// Returns the write that scales down by `less` replicas and records `next` as released.
+    /// Returns the write that scales down by `scale_down_by` replicas and records `next` as released.
     fn scale_down(&self, record: &SurgeRecord, less: i32, next: Option<&str>) -> Action {
-        // Deleted pods can be dropped from the record: a controller that reads it reads the pods afterwards.
+        // Deleted pods can be dropped from the record. A controller reads the pods after the record, so it sees that
+        // they are gone.
         let released: BTreeSet<&str> = self.victims.released_uids.iter().copied().chain(next).collect();
         let released = released.into_iter().map(str::to_owned).collect();
         let lowered = record.lowered(less, self.awaited(next), released);

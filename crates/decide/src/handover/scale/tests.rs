@@ -128,7 +128,7 @@ impl Stage {
                 && !status.phase.is_released()
             {
                 let found = self.holds.iter_mut().find(|one| one.name == hold.name);
-                found.expect("the hold is there").status = status.clone();
+                found.expect("the updated hold should exist").status = status.clone();
             }
         }
         self
@@ -147,7 +147,7 @@ impl Stage {
     }
 
     pub(super) fn record(&mut self) -> &mut SurgeRecord {
-        self.deployment.surge.as_mut().expect("there is a surge")
+        self.deployment.surge.as_mut().expect("the Deployment should have a surge record")
     }
 
     pub(super) fn with(mut self, bend: impl FnOnce(&mut Self)) -> Self {
@@ -222,7 +222,7 @@ impl Stage {
             return plan;
         }
         let plan = self.decide(Some(&self.live()));
-        assert!(!plan.needs_live_pods, "one live read is enough");
+        assert!(!plan.needs_live_pods, "the plan requests a second live read");
         plan
     }
 

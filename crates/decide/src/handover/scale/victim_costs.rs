@@ -1,7 +1,7 @@
 //! Gives held pods the lowest deletion cost, and predicts which pods a scale-down removes.
 //!
-//! With that cost, the ReplicaSet removes a held pod before any other ready pod. This applies both when Belay scales
-//! down and when another client does so during a surge.
+//! With that cost, called a *mark*, the ReplicaSet removes a held pod before any other ready pod. This applies both
+//! when Belay scales down and when another client does so during a surge.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -77,7 +77,7 @@ fn write(live: &LivePod, value: Option<i32>, now: Timestamp) -> Option<Action> {
     (!changes.is_empty()).then_some(Action::PatchPod { pod, changes })
 }
 
-/// Returns how many replicas, up to `most`, can be removed so that only released pods are deleted. Returns 0 if that
+/// Returns how many replicas, up to `max`, can be removed so that only released pods are deleted. Returns 0 if that
 /// cannot be predicted: during a rollout, or if the ReplicaSet does not have its desired number of pods.
 pub(super) fn removable(
     workload: &Workload<'_>,

@@ -38,9 +38,9 @@ fn hold_is_released_when_pod_is_replaced() {
     let terminating = |scene: Scene| scene.with(|scene| scene.victim().terminating = true);
     check_actions(vec![
         ("the replacement is available", Scene::ready_for(0), HANDED_OVER),
-        ("even at the deadline", at(600, Scene::ready_for(0)), HANDED_OVER),
+        ("the replacement is available at the deadline", at(600, Scene::ready_for(0)), HANDED_OVER),
         (
-            "even if the hold was never reconciled",
+            "the replacement is available, and the hold was never reconciled",
             Scene::ready_for(0).with(|s| s.holds = vec![hold(VICTIM, OLD)]),
             HANDED_OVER,
         ),
@@ -104,8 +104,8 @@ fn open_hold_continues_when_workload_becomes_unsupported() {
                 Scene::starting().with(bend),
                 &["web-7d9f-x-web7d9fx: Active ReplacementStarting"],
             ),
-            ("it is available", Scene::ready_for(0).with(bend), HANDED_OVER),
-            ("it never is", at(600, Scene::starting().with(bend)), EXPIRED),
+            ("the replacement is available", Scene::ready_for(0).with(bend), HANDED_OVER),
+            ("the replacement never becomes available", at(600, Scene::starting().with(bend)), EXPIRED),
         ]);
     }
     let two = Scene::starting().with(|scene| scene.deployment.replicas = 2);
@@ -144,12 +144,16 @@ fn reverted_restart_is_retried_only_once() {
         "warning: RestartRenewed",
     ];
     check_actions(vec![
-        ("once", Scene::reverted(), again),
-        ("once, and the record with it", undone.clone(), again),
-        ("twice, by the hold", undone.with(|scene| scene.holds[0].status.reverted_at = Some(after(0))), REVERTED),
-        ("twice, by the record", second.clone(), REVERTED),
+        ("the restart was reverted once", Scene::reverted(), again),
+        ("the restart was reverted once, and its record was removed", undone.clone(), again),
         (
-            "twice, and the rollout back is under way",
+            "the hold shows an earlier revert",
+            undone.with(|scene| scene.holds[0].status.reverted_at = Some(after(0))),
+            REVERTED,
+        ),
+        ("the record shows an earlier revert", second.clone(), REVERTED),
+        (
+            "the restart was reverted twice, and the reverting rollout is in progress",
             second.with(|scene| scene.deployment.status.replicas = 2),
             REVERTED,
         ),
@@ -169,10 +173,10 @@ fn reverted_restart_is_retried_only_once() {
 #[test]
 fn a_hold_expires_at_its_deadline_and_not_before() {
     check_actions(vec![
-        ("nothing was done, the leader was dead", at(600, Scene::requested()), EXPIRED),
+        ("no leader ever reconciled the hold", at(600, Scene::requested()), EXPIRED),
         ("the replacement never becomes available", at(600, Scene::starting()), EXPIRED),
         ("Recreate, and the pod does not terminate", recreate(at(600, Scene::rolling())), EXPIRED),
-        ("long after", at(6000, Scene::starting()), EXPIRED),
+        ("the deadline passed long ago", at(6000, Scene::starting()), EXPIRED),
         (
             "the pod was evicted and replaced while no controller was running",
             at(600, Scene::requested().with(|scene| scene.victim().uid = "another-uid".into())),
@@ -195,7 +199,7 @@ fn a_failed_handover_is_rolled_back_once_before_the_release() {
     let marked = |scene: Scene| roll_back(scene).with(|scene| scene.deployment.records[0].rolled_back = true);
     check_actions(vec![
         ("the deadline passed", roll_back(at(600, Scene::starting())), undone),
-        ("Release leaves the template alone", at(600, Scene::starting()), EXPIRED),
+        ("onFailure: Release does not change the template", at(600, Scene::starting()), EXPIRED),
         ("there is no restart to roll back", roll_back(at(600, Scene::requested())), EXPIRED),
         (
             "another client changed the slot",
@@ -274,8 +278,8 @@ fn completed_hold_is_deleted_after_history_ttl() {
     };
     let long = 3_600 * 24 * 30;
     check_actions(vec![
-        ("an hour is not over", at(3609, completed(Scene::handed_over())), &[]),
-        ("an hour is over", at(3610, completed(Scene::handed_over())), &["web-7d9f-x-web7d9fx: delete"]),
+        ("the TTL has not passed", at(3609, completed(Scene::handed_over())), &[]),
+        ("the TTL has passed", at(3610, completed(Scene::handed_over())), &["web-7d9f-x-web7d9fx: delete"]),
         ("the pod was not evicted", at(long, completed(Scene::ready_for(0))), &["web-7d9f-x-web7d9fx: delete"]),
         (
             "the pod with this name has a different UID",
@@ -337,12 +341,12 @@ fn unschedulable_restart_is_rolled_back_after_release() {
         ("the pod still exists, and the rollout is stuck", expired_unschedulable(), WITHDRAWN),
         ("protection was disabled", expired_unschedulable().with(|scene| scene.protection = None), WITHDRAWN),
         (
-            "it is scheduled",
+            "the replacement is scheduled",
             expired_unschedulable().with(|scene| scene.replacement().node = Some("node-2".into())),
             &[],
         ),
         (
-            "it is not marked unschedulable",
+            "the replacement is not marked unschedulable",
             expired_unschedulable().with(|scene| scene.replacement().unschedulable = false),
             &[],
         ),
@@ -360,12 +364,12 @@ fn unschedulable_restart_is_rolled_back_after_release() {
 fn rollback_retry_does_not_change_status() {
     let again = expired_unschedulable().with(|scene| {
         let Action::UpdateHold { status, .. } = scene.plan().sequences.concat().swap_remove(0) else {
-            panic!("the hold is written first");
+            panic!("the first action should update the hold");
         };
         scene.holds[0].status = status;
     });
     let Action::UpdateHold { status, .. } = again.plan().sequences.concat().swap_remove(0) else {
-        panic!("the hold is written first");
+        panic!("the first action should update the hold");
     };
     assert_eq!(status, again.holds[0].status);
 }
@@ -374,9 +378,9 @@ fn rollback_retry_does_not_change_status() {
 fn rollback_policy_applies_after_eviction_at_deadline() {
     let late = at(600, Scene::starting()).with(|scene| scene.victim().terminating = true);
     check_actions(vec![
-        ("Release leaves the template", late.clone(), EXPIRED),
+        ("onFailure: Release does not change the template", late.clone(), EXPIRED),
         (
-            "RollBack restores it",
+            "onFailure: RollBack restores the template",
             roll_back(late),
             &["web-7d9f-x-web7d9fx: Active RollingBack", UNDONE, "warning: HandoverRolledBack"],
         ),

@@ -166,7 +166,7 @@ fn notice_period_skips_stability_wait() {
     };
     assert_eq!(noticed(START, 90).deadlines(), [after(90)], "starts immediately, capped by the notice period");
     assert_eq!(noticed(START, 3600).deadlines(), [after(600)], "capped by the policy");
-    assert_eq!(noticed(after(-90), 90).deadlines(), [], "too late for anything");
+    assert_eq!(noticed(after(-90), 90).deadlines(), [], "the notice period has already ended");
 }
 
 #[test]
@@ -210,20 +210,20 @@ fn hold_is_deleted_if_signal_clears_before_handover() {
         describe_plan(&case.plan()).concat()
     };
     assert_eq!(stays(&|_| {}), withdrawn);
-    assert_eq!(stays(&|case| case.scene.holds[0].status.phase = Phase::Active), withdrawn, "still waiting");
+    assert_eq!(stays(&|case| case.scene.holds[0].status.phase = Phase::Active), withdrawn, "no restart has started");
     assert_eq!(
         stays(&|case| case.node = Some(NodeRemoval { soft: true, ..leaving(START) })),
         withdrawn,
-        "only soft now"
+        "only a soft signal remains"
     );
     let is_kept = |bend: &dyn Fn(&mut Case)| stays(bend).iter().all(|word| !word.contains("delete"));
     assert!(is_kept(&|case| case.node = Some(leaving(START))), "the signal is back");
     assert!(is_kept(&|case| case.scene.holds[0].status.last_requested_at = Some(START)), "eviction was requested");
-    assert!(is_kept(&|case| case.scene.holds[0].spec.trigger = HoldTrigger::Eviction), "an eviction");
+    assert!(is_kept(&|case| case.scene.holds[0].spec.trigger = HoldTrigger::Eviction), "an eviction created the hold");
     assert!(is_kept(&|case| case.scene.holds[0].status.from_revision = Some(1)), "a restart may be written");
     assert!(is_kept(&|case| case.scene.holds[0].status.phase = Phase::Released), "already released");
     assert!(is_kept(&|case| case.scene.victim().terminating = true), "the pod is terminating");
-    assert!(is_kept(&|case| case.scene.protection = None), "released instead: it is not protected any more");
+    assert!(is_kept(&|case| case.scene.protection = None), "without protection, the hold is released instead");
 }
 
 #[test]
@@ -246,12 +246,12 @@ fn failed_proactive_handover_prevents_further_ones() {
         case.scene.holds.push(former.clone());
         assert_eq!(!case.deadlines().is_empty(), begins, "{outcome:?}");
         case.scene.holds[0].spec.trigger = HoldTrigger::Eviction;
-        assert_eq!(case.deadlines().len(), 1, "{outcome:?} of a requested eviction does not prevent it");
+        assert_eq!(case.deadlines().len(), 1, "{outcome:?} of a requested eviction must not prevent a handover");
         case.scene.holds[0].spec.victim_node = "node-1".into();
         assert_eq!(
             case.deadlines().is_empty(),
             outcome == Outcome::HandedOver,
-            "its replacement came back to the node"
+            "only a replacement on the same node prevents another handover"
         );
     }
 }
@@ -330,7 +330,7 @@ proptest! {
                     match action {
                         Action::CreateHold { spec, .. } => {
                             prop_assert!(is_hard, "a soft signal triggered a restart");
-                            prop_assert!(case.scene.holds.is_empty(), "a second hold");
+                            prop_assert!(case.scene.holds.is_empty(), "the pod got a second hold");
                             case.scene.holds.push(HoldView { spec, ..proactive_hold() });
                         }
                         Action::DeleteHold { .. } => case.scene.holds.clear(),
@@ -375,5 +375,5 @@ fn deadline_shortened_by_notice_survives_leader_change() {
     waiting.holds[0].status.deadline = Some(after(90));
     waiting.holds[0].spec.deadline = after(90);
     let next = noticed(waiting, after(60));
-    assert_eq!((deadlines(&next), next.plan().wake_at), (vec![], Some(after(90))), "no later than was written");
+    assert_eq!((deadlines(&next), next.plan().wake_at), (vec![], Some(after(90))), "the stored deadline still applies");
 }

@@ -38,7 +38,7 @@ fn a_steady_workload_is_restarted_once() {
             &[RESTART[0], RESTART[2], RESTART[3]],
         ),
         (
-            "the slot is the other one",
+            "the template already uses slot a",
             Scene::requested().with(|scene| {
                 scene.deployment.slot = Some("a".into());
                 scene.sets[0].slot = Some("a".into());
@@ -82,8 +82,8 @@ fn restart_includes_preconditions_and_record() {
         resource_version: "7".into(),
     };
     assert_eq!(hold, &expected);
-    assert_eq!(status.from_revision, Some(1), "noted before the restart is written");
-    assert_eq!(status.restarted_at, None, "it is not seen yet");
+    assert_eq!(status.from_revision, Some(1), "the revision is recorded before the restart is written");
+    assert_eq!(status.restarted_at, None, "the restart has not been observed yet");
     let deployment = ObjectRef {
         namespace: "shop".into(),
         name: "web".into(),
@@ -97,7 +97,7 @@ fn restart_includes_preconditions_and_record() {
         field_manager: Some("flux-client-side-apply".into()),
     };
     assert_eq!(patch, &expected);
-    assert_eq!(plan.wake_at, Some(after(361)), "the end of its drain");
+    assert_eq!(plan.wake_at, Some(after(361)), "the hold is requeued for the end of its drain");
 }
 
 #[test]
@@ -249,11 +249,11 @@ fn a_restart_is_never_made_a_third_time() {
     let table = [
         ("the record is on the Deployment", at_rest(|_| ())),
         (
-            "the record was stripped before the restart was noted: the revision has moved on since",
+            "the record was removed before the hold recorded the restart, but the revision has increased",
             at_rest(|scene| scene.deployment.records.clear()),
         ),
         (
-            "the hold was deleted and made again, the record stayed",
+            "the hold was deleted and recreated, and the record remains",
             at_rest(|scene| scene.holds[0].status = HoldStatus::default()),
         ),
     ];
@@ -276,8 +276,8 @@ fn stale_deployment_is_not_restarted_or_seen_as_reverted() {
     };
     let waits: &[&str] = &["web-7d9f-x-web7d9fx: Active AwaitingRestart"];
     check(vec![
-        ("it shows the revision before the restart", noted(Some(1)), waits),
-        ("it shows an even older revision", noted(Some(5)), waits),
+        ("the cache shows the revision before the restart", noted(Some(1)), waits),
+        ("the cache shows an even older revision", noted(Some(5)), waits),
         ("the hold was recreated and has no revision", noted(None), waits),
     ]);
 }

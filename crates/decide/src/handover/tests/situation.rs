@@ -78,26 +78,26 @@ fn replacement_must_be_newest_available_and_on_stable_node() {
     check(vec![
         ("ready, and no minReadySeconds to wait for", Scene::ready_for(0), "Served by web-58c6-y"),
         ("ready for minReadySeconds", waiting(10), "Served by web-58c6-y"),
-        ("a second before", waiting(9), "Rolling: ReplacementNotAvailable"),
+        ("ready for one second less than minReadySeconds", waiting(9), "Rolling: ReplacementNotAvailable"),
         ("its node is being removed", bent(|scene| scene.leaving.push("node-2")), "Rolling: ReplacementOnDoomedNode"),
         (
-            "it is on the held pod's node",
+            "the replacement is on the held pod's node",
             bent(|scene| {
                 scene.leaving.clear();
                 scene.replacement().node = Some("node-1".into());
             }),
             "Rolling: ReplacementOnDoomedNode",
         ),
-        ("it is being deleted", bent(|scene| scene.replacement().terminating = true), "Rolling: ReplacementNotCreated"),
-        ("it has ended", bent(|scene| scene.replacement().phase = PodPhase::Failed), "Rolling: ReplacementNotCreated"),
-        ("it is not ready", bent(|scene| scene.replacement().ready_since = None), "Rolling: ReplacementNotReady"),
+        ("terminating pod", bent(|scene| scene.replacement().terminating = true), "Rolling: ReplacementNotCreated"),
+        ("failed pod", bent(|scene| scene.replacement().phase = PodPhase::Failed), "Rolling: ReplacementNotCreated"),
+        ("unready pod", bent(|scene| scene.replacement().ready_since = None), "Rolling: ReplacementNotReady"),
         (
-            "it is of an old revision",
+            "the replacement belongs to an old revision",
             bent(|scene| scene.replacement().replica_set = Some("rs-older".into())),
             "Rolling: ReplacementNotCreated",
         ),
         (
-            "a newer spec is not observed: it may be of an old revision",
+            "a newer spec is not observed, so the replacement may belong to an old revision",
             bent(|scene| scene.deployment.generation = 3),
             "Unobserved",
         ),

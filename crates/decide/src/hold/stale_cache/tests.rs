@@ -33,7 +33,7 @@ fn transient_allow_reasons_may_be_stale() {
         assert_eq!(may_be_stale(&answer, Some(&serving()), now), expected, "{answer:?}");
     }
     let waiting = PodView { phase: PodPhase::Pending, ..serving() };
-    assert!(may_be_stale(&Answer::Allow(Allowed::Idle), Some(&waiting), old), "it may have started");
+    assert!(may_be_stale(&Answer::Allow(Allowed::Idle), Some(&waiting), old), "a pending pod may have started");
     assert!(may_be_stale(&Answer::Allow(Allowed::NotProtected), None, old), "an unknown pod may be new");
 }
 
@@ -59,15 +59,15 @@ fn protected_pod_ahead_of_cache_is_held_for_30_seconds() {
         ("selected by a busy rule", drainer, serving(), rule, 0, true),
         ("unprotected", drainer, serving(), nobody, 0, false),
         ("selected by a busy rule and not ready", drainer, unready.clone(), rule, 0, true),
-        ("of Recreate and not ready", drainer, unready.clone(), PodProtection { unready: true, ..policy }, 0, true),
+        ("not ready, Recreate", drainer, unready.clone(), PodProtection { unready: true, ..policy }, 0, true),
         ("protected and not ready", drainer, unready, policy, 0, false),
         ("not started", drainer, waiting, rule, 0, false),
         ("not bound", drainer, unbound, rule, 0, false),
         ("terminating", drainer, going, rule, 0, false),
         ("finished", drainer, ended, rule, 0, false),
-        ("another pod is meant", another, serving(), rule, 0, false),
-        ("the last moment", drainer, serving(), policy, 29, true),
-        ("too long", drainer, serving(), policy, 30, false),
+        ("the request is for another UID", another, serving(), rule, 0, false),
+        ("just before the grace period ends", drainer, serving(), policy, 29, true),
+        ("the grace period has ended", drainer, serving(), policy, 30, false),
         ("an ignored client", harmless, serving(), rule, 0, false),
         ("a restarter evicts a protected pod", resizer, serving(), policy, 0, false),
         ("a restarter evicts a busy pod", resizer, serving(), rule, 0, true),

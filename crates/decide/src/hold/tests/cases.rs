@@ -15,7 +15,7 @@ pub(super) fn allowed_cases() -> Vec<(&'static str, Case, &'static str)> {
     vec![
         ("an excluded namespace", quiet().with(|case| case.namespace = "kube-system"), "ExcludedNamespace"),
         (
-            "an exclusion comes before everything else that could be wrong",
+            "the namespace exclusion is checked before the cache sync",
             quiet().with(|case| (case.namespace, case.synced) = ("belay-system", false)),
             "ExcludedNamespace",
         ),
@@ -83,7 +83,7 @@ pub(super) fn released() -> Vec<(&'static str, Case, &'static str)> {
             "ReplacementAvailable",
         ),
         (
-            "a second after the last minReadySeconds is late enough",
+            "the replacement has been ready for exactly minReadySeconds",
             Case::new(Scene::ready_for(30).with(|scene| scene.deployment.min_ready_seconds = 30)),
             "ReplacementAvailable",
         ),
@@ -96,7 +96,7 @@ pub(super) fn released() -> Vec<(&'static str, Case, &'static str)> {
             "DeadlinePassed",
         ),
         (
-            "the deadline on the Deployment counts where the hold was deleted",
+            "the deadline on the Deployment applies if the hold was deleted",
             Case::new(Scene::starting().with(|scene| {
                 scene.now = after(600);
                 scene.holds.clear();
@@ -115,7 +115,7 @@ pub(super) fn released() -> Vec<(&'static str, Case, &'static str)> {
             "DeadlinePassed",
         ),
         (
-            "an hour's readinessDeadlineSeconds set later does not prolong the hold",
+            "raising readinessDeadlineSeconds later does not extend the hold",
             late(Scene::starting().with(|scene| {
                 scene.protection.as_mut().unwrap().settings.readiness_deadline_seconds = 3600;
                 scene.holds[0].spec.deadline = after(3600);

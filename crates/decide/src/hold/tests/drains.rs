@@ -22,14 +22,14 @@ fn request_after_abandon_after_gets_new_deadline() {
         case.memory = case.memory.map(|memory| LocalHoldState { last: memory.first.uptime, released: true, ..memory });
     });
     for (name, case, deadline) in [
-        ("within the time", expired(360), None),
-        ("after it", expired(361), Some(961)),
+        ("the request arrives within abandonAfter", expired(360), None),
+        ("the request arrives after abandonAfter", expired(361), Some(961)),
         ("another replica received a request in between", noted(expired(459)), None),
-        ("and none since", noted(expired(461)), Some(1061)),
+        ("abandonAfter has passed since the other replica's request", noted(expired(461)), Some(1061)),
         ("this replica received requests throughout, but none was recorded", expired(900).requested_ago(900), None),
         ("this replica released it in the drain before", released_long_ago, Some(1500)),
         (
-            "the hold is not kept any more, the record is",
+            "the hold was deleted, and the record remains",
             expired(5000).with(|case| case.scene.holds.clear()),
             Some(5600),
         ),
@@ -37,11 +37,11 @@ fn request_after_abandon_after_gets_new_deadline() {
         ("a proactive hold with an earlier request", noted(by(HoldTrigger::NodeRemoval, expired(110))), None),
         ("an EvictionRequest was active until the release", by(HoldTrigger::EvictionRequest, expired(389)), None),
         (
-            "opted out and in again: what is left of the drain's time",
+            "protection was disabled and re-enabled, so the drain's original deadline applies",
             request_after_release(Outcome::NotNeeded, 40),
             Some(60),
         ),
-        ("nothing is left of it", request_after_release(Outcome::NotNeeded, 60), None),
+        ("protection was re-enabled at the original deadline", request_after_release(Outcome::NotNeeded, 60), None),
     ] {
         let decision = case.decide();
         assert_eq!(decision.answer.held().map(|held| held.deadline), deadline.map(after), "{name}");

@@ -162,7 +162,7 @@ proptest! {
             }
             let now = Moment { wall: after(question.wall), uptime: Duration::from_secs(uptime) };
             let decision = question.decide(memory.as_ref(), now);
-            prop_assert_eq!(&question.decide(memory.as_ref(), now), &decision, "the same input, the same answer");
+            prop_assert_eq!(&question.decide(memory.as_ref(), now), &decision, "the decision must be deterministic");
 
             if question.dry_run {
                 prop_assert_eq!((&decision.memory, &decision.record), (&None, &None));

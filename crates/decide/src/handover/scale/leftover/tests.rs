@@ -41,7 +41,7 @@ fn leftover_minimum_is_restored_unless_changed_externally() {
     let back = ["HorizontalPodAutoscaler: 2, no record", "event: SurgeEnded"];
     assert_eq!(words(&raised(Some(4), Some(1))), back);
     let record_alone = ["HorizontalPodAutoscaler: no record"];
-    assert_eq!(words(&raised(Some(5), Some(1))), record_alone, "another client set 5");
-    assert_eq!(words(&raised(Some(2), Some(0))), record_alone, "already restored");
+    assert_eq!(words(&raised(Some(5), Some(1))), record_alone, "another client set the minimum to 5");
+    assert_eq!(words(&raised(Some(2), Some(0))), record_alone, "the minimum is already restored");
     assert_eq!(leftover(&raised(Some(4), None)), [], "there is no surge");
 }

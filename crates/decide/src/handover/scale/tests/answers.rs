@@ -25,7 +25,7 @@ pub(super) fn answer(stage: &Stage) -> Answer {
 
 #[test]
 fn webhook_denial_matches_hold_status() {
-    let starting = |stage: &mut Stage| stage.find("d").expect("it is there").ready_since = None;
+    let starting = |stage: &mut Stage| stage.find("d").expect("pod d should exist").ready_since = None;
     let waiting = [
         Stage::requested(&["a"]),
         Stage::surged(&["a"], 1),
@@ -63,10 +63,10 @@ fn webhook_allows_only_pods_released_by_controller() {
 fn denial_reports_available_pod_count() {
     let stage = Stage::surged(&["a"], 1).with_surge_pod("d", 3).with(|stage| stage.deployment.min_ready_seconds = 2);
     let held = answer(&stage);
-    let held = held.held().expect("it is held");
+    let held = held.held().expect("the eviction should be held");
     assert_eq!(
         held.awaited,
         "replacement pod d is not available yet (minReadySeconds: 2); 2 of 3 required pods available"
     );
-    assert_eq!(held.retry_after_seconds, Some(1), "available within three seconds");
+    assert_eq!(held.retry_after_seconds, Some(1), "the surge pod becomes available within three seconds");
 }

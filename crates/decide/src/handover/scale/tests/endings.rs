@@ -5,7 +5,7 @@ use super::*;
 /// Returns a surge whose surge pod never becomes ready.
 fn waiting(victims: &[&'static str]) -> Stage {
     let stage = Stage::surged(victims, 1).with_surge_pod("d", 3);
-    stage.with(|stage| stage.find("d").expect("it is there").ready_since = None).apply_status_updates()
+    stage.with(|stage| stage.find("d").expect("pod d should exist").ready_since = None).apply_status_updates()
 }
 
 /// Marks the hold as released one second ago with this outcome.
@@ -26,9 +26,9 @@ fn surge_ends_only_after_eviction_requests_stop() {
         &[&["Deployment: 3, no record", "event: SurgeEnded", "a-auid: Released Abandoned", "event: EvictionReleased"]];
     let asked = |seconds| at(360).with(|stage| stage.holds[0].status.last_requested_at = Some(after(seconds)));
     check(vec![
-        ("requested once, six minutes ago", at(360), abandoned),
-        ("one second earlier", at(359), &[]),
-        ("requested again", asked(1), &[]),
+        ("the only request was six minutes ago", at(360), abandoned),
+        ("the only request was just under six minutes ago", at(359), &[]),
+        ("the eviction was requested again", asked(1), &[]),
         ("the cordon ended", at(300).with(|stage| stage.leaving.retain(|node| *node == "node-a")), &[]),
         (
             "the node is being removed, so no request is needed",
@@ -86,10 +86,10 @@ fn overwritten_replica_count_is_raised_again_only_once() {
     let again = set(3).with(|stage| stage.record().renewed = true);
     let given_up: Expected<'_> = &[&["Deployment: no record", "a-auid: Released Reverted", "warning: HandoverFailed"]];
     check(vec![
-        ("as it was before", set(3), &[&["Deployment: 4, record", "warning: SurgeRenewed"]]),
-        ("to more", set(6), &[&["Deployment: 7, record", "warning: SurgeRenewed"]]),
-        ("to fewer", set(1), &[&["Deployment: 2, record", "warning: SurgeRenewed"]]),
-        ("once more", again, given_up),
+        ("replicas were reset to the original count", set(3), &[&["Deployment: 4, record", "warning: SurgeRenewed"]]),
+        ("replicas were raised", set(6), &[&["Deployment: 7, record", "warning: SurgeRenewed"]]),
+        ("replicas were lowered", set(1), &[&["Deployment: 2, record", "warning: SurgeRenewed"]]),
+        ("replicas were overwritten a second time", again, given_up),
         (
             "no hold needs the surge",
             set(5).with(|stage| drop(stage.pods.remove(0))),
@@ -99,7 +99,7 @@ fn overwritten_replica_count_is_raised_again_only_once() {
             ],
         ),
         (
-            "to zero",
+            "replicas were set to zero",
             set(0),
             &[
                 &["a-auid: Released NotNeeded", "event: EvictionReleased"],
@@ -112,7 +112,7 @@ fn overwritten_replica_count_is_raised_again_only_once() {
             &[&["a: patch"], &["Deployment: no record", "a-auid: Active ReplacementNotReady"]],
         ),
         (
-            "a second time",
+            "the record was removed a second time",
             waiting(&["a"])
                 .with(|stage| (stage.deployment.surge, stage.holds[0].status.reverted_at) = (None, Some(stage.now))),
             &[&["a: patch"], &["Deployment: no record", "a-auid: Released Reverted", "warning: HandoverFailed"]],
@@ -122,7 +122,7 @@ fn overwritten_replica_count_is_raised_again_only_once() {
         crate::action::Action::Surge { record, .. } => record,
         _ => None,
     });
-    let renewed = renewed.expect("it is raised");
+    let renewed = renewed.expect("the surge should be renewed");
     assert_eq!((renewed.original, renewed.base, renewed.floor, renewed.since), (Some(6), 6, 3, after(2)));
 }
 
@@ -131,7 +131,7 @@ fn surge_ends_immediately_when_protection_is_disabled() {
     let released: &[&str] = &["a-auid: Released NotNeeded", "event: EvictionReleased"];
     let back: &[&str] = &["Deployment: 3, no record", "event: SurgeEnded"];
     let by_restart = |stage: Stage| {
-        stage.with(|stage| stage.protection.as_mut().expect("it is protected").settings.mode = Mode::Restart)
+        stage.with(|stage| stage.protection.as_mut().expect("protection should be set").settings.mode = Mode::Restart)
     };
     check(vec![
         ("protection was disabled", waiting(&["a"]).with(|stage| stage.protection = None), &[back, released]),

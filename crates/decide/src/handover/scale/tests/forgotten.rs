@@ -54,7 +54,7 @@ fn pod_of_abandoned_hold_counts_in_later_surges() {
 /// Returns a surge of one replica that was triggered only by cordoning these pods' nodes.
 fn cordoned(victims: &[&'static str]) -> Stage {
     Stage::surged(victims, 1).with(|stage| {
-        stage.protection.as_mut().expect("it is protected").settings.trigger = Trigger::OnNodeRemoval;
+        stage.protection.as_mut().expect("protection should be set").settings.trigger = Trigger::OnNodeRemoval;
         stage.cordoned = stage.leaving.clone();
         for hold in &mut stage.holds {
             hold.spec.trigger = HoldTrigger::NodeRemoval;
@@ -67,7 +67,7 @@ fn proactive_handover_scales_down_one_pod_at_a_time() {
     let both = cordoned(&["a", "b"]).with_surge_pod("d", 3);
     let first = both.clone().with(|stage| {
         stage.values.remove("b");
-        stage.find("b").expect("it stands").scale_down_mark = ScaleDownMark::Free;
+        stage.find("b").expect("pod b should exist").scale_down_mark = ScaleDownMark::Free;
     });
     let let_go: Expected<'_> = &[&["Deployment: 3, record", "a-auid: Released HandedOver", "event: EvictionReleased"]];
     let going = first.clone().with(|stage| {
@@ -90,10 +90,10 @@ fn proactive_handover_scales_down_one_pod_at_a_time() {
     check(vec![
         (
             "a scale-down could remove either pod",
-            both.with(|stage| stage.find("d").expect("it is there").ready_since = None).apply_status_updates(),
+            both.with(|stage| stage.find("d").expect("pod d should exist").ready_since = None).apply_status_updates(),
             &[&["b: patch"]],
         ),
-        ("the first pod", first, let_go),
+        ("only the first pod is marked, so it is released", first, let_go),
         ("the first pod is still running", going, &[]),
         ("the eviction client evicts the pod, if there is one", asked, by_evictor),
         ("no release if a scale-down would remove another pod", other, &[]),
@@ -113,7 +113,7 @@ fn unrequested_hold_is_deleted_instead_of_released() {
         stage.cordoned.clear();
     });
     check(vec![
-        ("its deadline passes", late, &[&["a-auid: delete", "event: HandoverPutOff"]]),
+        ("the hold's deadline passes", late, &[&["a-auid: delete", "event: HandoverPutOff"]]),
         ("eviction was requested", asked, &[&["a-auid: Released Expired", "warning: HandoverFailed"]]),
         (
             "the node is no longer being removed",
@@ -140,7 +140,7 @@ fn surge_ends_when_pod_and_hold_are_deleted() {
     let deleted = Stage::surged(&["a"], 1).with(|stage| stage.holds.clear());
     let gone = deleted.clone().with(|stage| drop(stage.pods.remove(0)));
     check(vec![
-        ("its hold was deleted", deleted, &[]),
-        ("and it is gone", gone, &[&["Deployment: 3, no record", "event: SurgeEnded"]]),
+        ("only the hold was deleted", deleted, &[]),
+        ("the hold and the pod were deleted", gone, &[&["Deployment: 3, no record", "event: SurgeEnded"]]),
     ]);
 }

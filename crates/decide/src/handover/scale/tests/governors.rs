@@ -24,7 +24,7 @@ fn autoscaler(minimum: Option<i32>, maximum: i32) -> AutoscalerView {
 /// Returns a surge that is recorded on the autoscaler, with the Deployment currently at `replicas`.
 fn surged(original: Option<i32>, replicas: i32) -> Stage {
     Stage::surged(&["a"], 1).with(|stage| {
-        let record = stage.deployment.surge.take().expect("there is a surge");
+        let record = stage.deployment.surge.take().expect("the surge record should exist");
         let surge = Some(SurgeRecord { original, ..record });
         stage.autoscaler = Some(AutoscalerView { surge, ..autoscaler(Some(4), 9) });
         stage.scaled(replicas);
@@ -43,18 +43,18 @@ fn minimum_is_raised_above_current_replicas() {
     };
     let keda = |minimum| AutoscalerView { scaler_kind: ScalerKind::ScaledObject, ..autoscaler(minimum, 9) };
     let table = [
-        ("of a HorizontalPodAutoscaler", autoscaler(Some(1), 9), "HorizontalPodAutoscaler: 4, record"),
-        ("unset", autoscaler(None, 9), "HorizontalPodAutoscaler: 4, record"),
-        ("already above the current replicas", autoscaler(Some(5), 9), "HorizontalPodAutoscaler: 6, record"),
-        ("of a ScaledObject", keda(None), "ScaledObject: 4, record"),
-        ("up to the maximum", autoscaler(Some(1), 4), "HorizontalPodAutoscaler: 4, record"),
+        ("the autoscaler is an HPA", autoscaler(Some(1), 9), "HorizontalPodAutoscaler: 4, record"),
+        ("the minimum is unset", autoscaler(None, 9), "HorizontalPodAutoscaler: 4, record"),
+        ("the minimum exceeds the current replicas", autoscaler(Some(5), 9), "HorizontalPodAutoscaler: 6, record"),
+        ("the autoscaler is a ScaledObject", keda(None), "ScaledObject: 4, record"),
+        ("the surge reaches the maximum", autoscaler(Some(1), 4), "HorizontalPodAutoscaler: 4, record"),
     ];
     for (name, autoscaler, number) in table {
         assert_eq!(with_autoscaler(autoscaler).words(), begun(number), "{name}");
     }
     let many = with_autoscaler(autoscaler(Some(1), 4)).with(|stage| {
         stage.request_eviction("b", 1);
-        stage.protection.as_mut().expect("it is protected").settings.surge_replicas = 2;
+        stage.protection.as_mut().expect("protection should be set").settings.surge_replicas = 2;
     });
     let words = many.words().concat();
     assert!(words.contains(&"HorizontalPodAutoscaler: 4, record".to_owned()), "no more than the maximum: {words:?}");
@@ -76,9 +76,9 @@ fn minimum_is_restored_before_replicas_are_scaled_down() {
     let released = &["a-auid: Released HandedOver", "event: EvictionReleased"];
     let follow: Expected<'_> = &[&["web: scale to 3", "a-auid: Released HandedOver", "event: EvictionReleased"]];
     let due = |stage: &mut Stage| {
-        let scaler = stage.autoscaler.as_mut().expect("there is one");
+        let scaler = stage.autoscaler.as_mut().expect("the autoscaler should exist");
         scaler.minimum = Some(1);
-        let record = scaler.surge.as_mut().expect("there is a surge");
+        let record = scaler.surge.as_mut().expect("the surge record should exist");
         (record.surge, record.awaited, record.released) = (0, Vec::new(), vec!["a-uid".into()]);
     };
     let another_goes_first = |stage: &mut Stage| stage.values.extend([("b", i32::MIN)]);
@@ -95,8 +95,8 @@ fn minimum_is_restored_before_replicas_are_scaled_down() {
     });
     check(vec![
         ("the minimum was one", served(Some(1)), &[&["HorizontalPodAutoscaler: 1, record"]]),
-        ("there was none", served(None), &[&["HorizontalPodAutoscaler: default, record"]]),
-        ("an eviction would beat the scale-down", served(Some(1)).with(due), follow),
+        ("the minimum was unset", served(None), &[&["HorizontalPodAutoscaler: default, record"]]),
+        ("Belay scales down before it releases the hold", served(Some(1)).with(due), follow),
         ("a scale-down would remove another pod", served(Some(1)).with(due).with(another_goes_first), &[released]),
         ("already scaled down", served(Some(1)).with(due).with(|stage| stage.scaled(3)), &[released]),
         ("the autoscaler is lagging", served(Some(1)).with(lagging), &[&["web: scale to 3"]]),
@@ -125,7 +125,7 @@ fn replicas_added_for_load_are_not_scaled_down() {
 fn reverted_minimum_is_raised_excluding_surge_pods() {
     let set = |minimum, replicas| {
         surged(Some(1), replicas).with(move |stage| {
-            stage.autoscaler.as_mut().expect("there is one").minimum = Some(minimum);
+            stage.autoscaler.as_mut().expect("the autoscaler should exist").minimum = Some(minimum);
         })
     };
     let word = |stage: Stage| stage.words().concat().into_iter().find(|word| word.starts_with("Horizontal"));
@@ -147,18 +147,18 @@ fn surge_on_former_scale_target_is_ended_first() {
         stage.deployment.surge = None;
         stage.scaled(3);
         stage.values.clear();
-        stage.find("a").expect("it stands").scale_down_mark = ScaleDownMark::Free;
+        stage.find("a").expect("pod a should exist").scale_down_mark = ScaleDownMark::Free;
     });
     let begun: Expected<'_> =
         &[&["a-auid: Active AwaitingSurge", "HorizontalPodAutoscaler: 4, record", "event: HandoverStarted"]];
     check(vec![("autoscaler added during a surge", came.clone(), first), ("raised for the same pod", then, begun)]);
     let pointed = surged(Some(1), 4).with(|stage| {
-        let scaler = stage.autoscaler.as_mut().expect("there is one");
-        scaler.surge.as_mut().expect("there is a surge").workload = "another".into();
+        let scaler = stage.autoscaler.as_mut().expect("the autoscaler should exist");
+        scaler.surge.as_mut().expect("the surge record should exist").workload = "another".into();
     });
     let word = |stage: Stage| stage.words().concat().into_iter().find(|word| word.contains("record"));
     assert_eq!(word(came).as_deref(), Some("Deployment: 3, no record"), "an autoscaler was added");
-    assert_eq!(word(pointed).as_deref(), Some("HorizontalPodAutoscaler: 1, no record"), "it scaled another Deployment");
+    assert_eq!(word(pointed).as_deref(), Some("HorizontalPodAutoscaler: 1, no record"), "the HPA was retargeted");
 }
 
 #[test]

@@ -3,7 +3,8 @@
 //! Like [`crate::model`], but for a Deployment with several replicas and one revision. The model covers drains,
 //! external changes to the replica count, an autoscaler, deadlines, two controllers with stale caches, failed writes,
 //! lost responses and webhook restarts. This module simulates Kubernetes ([`Cluster`]), including the order in which a
-//! ReplicaSet removes pods. [`belay`] runs Belay, [`laws`] checks the invariants, and [`histories`] generates the steps.
+//! ReplicaSet removes pods. [`belay`] runs Belay, [`laws`] checks the invariants, and [`histories`] generates
+//! *histories*, which are random sequences of steps.
 
 mod belay;
 mod histories;

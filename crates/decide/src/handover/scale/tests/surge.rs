@@ -23,7 +23,7 @@ fn first_hold_starts_surge() {
 fn replica_count_uses_policy_field_manager() {
     let managers = |manager: Option<&str>| {
         let stage = Stage::requested(&["a"]).with(|stage| {
-            let settings = &mut stage.protection.as_mut().expect("it is protected").settings;
+            let settings = &mut stage.protection.as_mut().expect("protection should be set").settings;
             settings.field_manager = manager.map(str::to_owned);
         });
         let actions = stage.plan().sequences.concat().into_iter();
@@ -34,7 +34,7 @@ fn replica_count_uses_policy_field_manager() {
         of_numbers.collect::<Vec<_>>()
     };
     assert_eq!(managers(Some("flux-client-side-apply")), [Some("flux-client-side-apply".to_owned())]);
-    assert_eq!(managers(None), [None], "as Belay");
+    assert_eq!(managers(None), [None], "Belay uses its own field manager by default");
 }
 
 #[test]
@@ -52,7 +52,7 @@ fn rejected_surge_is_reported_in_hold() {
 fn surge_size_is_hold_count_capped_by_policy() {
     let of = |victims: &[&'static str], most| {
         Stage::requested(victims).with(|stage| {
-            stage.protection.as_mut().expect("it is protected").settings.surge_replicas = most;
+            stage.protection.as_mut().expect("protection should be set").settings.surge_replicas = most;
         })
     };
     let raised = |stage: Stage| {
@@ -63,7 +63,7 @@ fn surge_size_is_hold_count_capped_by_policy() {
     assert_eq!(raised(of(&["a", "b"], 2)), "Deployment: 5, record");
     assert_eq!(raised(of(&["a", "b"], 9)), "Deployment: 5, record");
     let grown = Stage::surged(&["a", "b"], 1).with(|stage| {
-        stage.protection.as_mut().expect("it is protected").settings.surge_replicas = 2;
+        stage.protection.as_mut().expect("protection should be set").settings.surge_replicas = 2;
     });
     assert_eq!(raised(grown.clone()), "Deployment: 5, record", "more pods are held");
     let action = grown.plan_with_live_read().sequences.concat();
@@ -121,7 +121,7 @@ fn surge_waits_for_rollout_to_complete() {
 fn held_pod_gets_lowest_cost_once_surge_is_observed() {
     let stage = Stage::surged(&["a"], 1).with(|stage| {
         stage.values.clear();
-        stage.find("a").expect("it stands").scale_down_mark = ScaleDownMark::Free;
+        stage.find("a").expect("pod a should exist").scale_down_mark = ScaleDownMark::Free;
         stage.holds[0].status.restarted_at = None;
     });
     let expected: &[&[&str]] = &[&["Deployment: record", "a: patch"], &["a-auid: Active ReplacementNotCreated"]];
@@ -136,9 +136,9 @@ fn held_pod_gets_lowest_cost_once_surge_is_observed() {
 
     let taken = stage.clone().with(|stage| {
         stage.values.insert("a", 7);
-        stage.find("a").expect("it stands").scale_down_mark = ScaleDownMark::Taken;
+        stage.find("a").expect("pod a should exist").scale_down_mark = ScaleDownMark::Taken;
     });
-    check(vec![("a free pod", stage, expected), ("a user's value is never touched", taken, &expected[1..])]);
+    check(vec![("the pod has no cost", stage, expected), ("a user's cost is never changed", taken, &expected[1..])]);
 }
 
 #[test]
@@ -147,28 +147,28 @@ fn hold_waits_until_availability_is_restored() {
     let table = [
         ("the surge pod does not exist", Stage::surged(&["a"], 1), "ReplacementNotCreated"),
         (
-            "it starts",
+            "the surge pod is starting",
             bent(|stage| {
-                let stand_in = stage.find("d").expect("it is there");
+                let stand_in = stage.find("d").expect("pod d should exist");
                 (stand_in.ready_since, stand_in.phase) = (None, PodPhase::Pending);
             }),
             "ReplacementStarting",
         ),
         (
-            "it is not ready",
-            bent(|stage| stage.find("d").expect("it is there").ready_since = None),
+            "the surge pod is not ready",
+            bent(|stage| stage.find("d").expect("pod d should exist").ready_since = None),
             "ReplacementNotReady",
         ),
-        ("it is not yet available", bent(|stage| stage.deployment.min_ready_seconds = 60), "ReplacementNotAvailable"),
-        ("its node is being removed", bent(|stage| stage.leaving.push("node-d")), "ReplacementOnDoomedNode"),
+        ("minReadySeconds is pending", bent(|stage| stage.deployment.min_ready_seconds = 60), "ReplacementNotAvailable"),
+        ("the surge pod's node is being removed", bent(|stage| stage.leaving.push("node-d")), "ReplacementOnDoomedNode"),
         (
             "another pod is not ready",
-            bent(|stage| stage.find("b").expect("it is there").ready_since = None),
+            bent(|stage| stage.find("b").expect("pod b should exist").ready_since = None),
             "ReplacementNotReady",
         ),
         (
             "another pod is being deleted",
-            bent(|stage| stage.find("b").expect("it is there").terminating = true),
+            bent(|stage| stage.find("b").expect("pod b should exist").terminating = true),
             "ReplacementNotCreated",
         ),
     ];
@@ -214,9 +214,9 @@ fn last_held_pod_is_removed_by_scale_down() {
     check(vec![
         ("enough other pods are available", stage, expected),
         ("no action while the pod is running", released, &[]),
-        ("the release was lost", lost, &[&["a-auid: Released HandedOver", "event: EvictionReleased"]]),
-        ("it is terminating", going, &[&["Deployment: no record"]]),
-        ("it is gone", gone, &[&["a-auid: Completed HandedOver"], &["Deployment: no record"]]),
+        ("the hold update was lost", lost, &[&["a-auid: Released HandedOver", "event: EvictionReleased"]]),
+        ("the pod is terminating", going, &[&["Deployment: no record"]]),
+        ("the pod is gone", gone, &[&["a-auid: Completed HandedOver"], &["Deployment: no record"]]),
     ]);
 }
 
@@ -237,9 +237,9 @@ fn all_held_pods_except_the_last_are_evicted_by_clients() {
         &["Deployment: 3, record", "b-buid: Released HandedOver", "event: EvictionReleased"],
     ];
     check(vec![
-        ("the first, because both need the surge pod", first, released),
-        ("the second waits until the first is replaced", waiting, &[]),
-        ("the second is removed by the scale-down", replaced, last),
+        ("the first pod is released without a scale-down, because both need the surge pod", first, released),
+        ("the second pod waits until the first is replaced", waiting, &[]),
+        ("the second pod is removed by the scale-down", replaced, last),
     ]);
 }
 
@@ -249,21 +249,21 @@ fn no_scale_down_if_it_would_remove_another_pod() {
     let released: &[&[&str]] = &[&["Deployment: record", "a-auid: Released HandedOver", "event: EvictionReleased"]];
     let user = |stage: &mut Stage| {
         stage.values.insert("a", 7);
-        stage.find("a").expect("it stands").scale_down_mark = ScaleDownMark::Taken;
+        stage.find("a").expect("pod a should exist").scale_down_mark = ScaleDownMark::Taken;
     };
     check(vec![
-        ("the user gave it a value", bent(user), released),
-        ("the user gave another pod a lower one", bent(|stage| stage.values.extend([("b", i32::MIN)])), released),
+        ("a user set the held pod's deletion cost", bent(user), released),
+        ("a user gave another pod a lower cost", bent(|stage| stage.values.extend([("b", i32::MIN)])), released),
         (
-            "another pod is not ready, in a surge over pods of which one was not",
+            "another pod has been unready since before the surge",
             bent(|stage| {
                 stage.record().floor = 2;
-                stage.find("b").expect("it is there").ready_since = None;
+                stage.find("b").expect("pod b should exist").ready_since = None;
             }),
             released,
         ),
         (
-            "not all pods are there",
+            "the ReplicaSet has not created all of its pods",
             bent(|stage| {
                 stage.scaled(5);
                 stage.record().surge = 2;

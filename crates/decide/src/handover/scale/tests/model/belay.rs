@@ -216,11 +216,11 @@ impl World {
             plan = self.plan(&seen, Some(&live));
             let live: Vec<_> = live.into_iter().rev().collect();
             assert_eq!(self.plan(&reversed, Some(&live)), plan, "the same live read gives the same plan");
-            assert!(!plan.needs_live_pods, "one live read is enough");
+            assert!(!plan.needs_live_pods, "the plan requests a second live read");
         }
         let open = |hold: &HoldView| !hold.status.phase.is_released();
         let waits = plan.sequences.is_empty() && seen.holds.iter().any(open);
-        assert!(!waits || plan.wake_at.is_some(), "an open hold is requeued");
+        assert!(!waits || plan.wake_at.is_some(), "an open hold must be requeued");
         let mut writes = 0;
         for sequence in plan.sequences {
             for action in sequence {
@@ -258,7 +258,7 @@ impl World {
                 let is_forgotten =
                     gone.spec.trigger == HoldTrigger::NodeRemoval && gone.status.last_requested_at.is_none();
                 let is_history = gone.status.phase == crate::view::hold::Phase::Completed;
-                assert!(is_history || is_forgotten, "deleted in the middle of its drain");
+                assert!(is_history || is_forgotten, "a hold was deleted in the middle of its drain");
             }
             Action::CreateHold { spec, .. } => self.create_hold(spec),
             Action::Surge { scaler_kind, object, number, record, .. } => {
@@ -288,7 +288,7 @@ impl World {
                 if crate::handover::scale::workload_object_ref(target) != deployment {
                     return false;
                 }
-                assert!(replicas < target.replicas && self.cluster.autoscaler.is_some(), "only down, by an autoscaler");
+                assert!(replicas < target.replicas && self.cluster.autoscaler.is_some(), "unexpected direct scaling");
                 self.scale_to(Some(replicas));
             }
             Action::CopySurge { workload, record, .. } => {
@@ -311,12 +311,12 @@ impl World {
                         key if key == Key::annotation(MANAGED_ANNOTATION) => {
                             target.record = Record::parse(value.as_deref());
                         }
-                        other => panic!("no part of a surge: {other}"),
+                        other => panic!("a surge must not patch this pod key: {other}"),
                     }
                 }
                 self.cluster.pod_written(at);
             }
-            other => panic!("no part of a surge: {other:?}"),
+            other => panic!("unexpected action during a surge: {other:?}"),
         }
         true
     }
@@ -338,7 +338,7 @@ impl World {
         }
     }
 
-    /// Returns the latest allowed deadline for a hold that started at second `asked`.
+    /// Returns the latest allowed deadline for a hold that started at second `started`.
     pub(super) fn limit(&self, asked: i64) -> jiff::Timestamp {
         after(asked + i64::from(self.config.limit))
     }

@@ -25,6 +25,7 @@ enum Step {
     Night,
     /// Requests a pod's eviction and runs a controller.
     Begin(usize),
+    /// Sends one eviction request to a webhook replica.
     Ask {
         replica: usize,
         pod: usize,
@@ -34,6 +35,7 @@ enum Step {
     /// Requests the eviction of every pod on a node.
     Drain(usize),
     Restart(usize),
+    /// Runs one reconcile in one of the two controllers.
     Lead {
         who: usize,
         lag: Lag,
@@ -291,11 +293,11 @@ proptest! {
         for who in 0..2 {
             prop_assert_eq!(world.run_controller(who, [0; 3], None), 0, "a stable cluster needs no writes");
         }
-        prop_assert_eq!(world.cluster.number(), world.invariants.wanted.or(Some(REPLICAS)), "the number is the user's");
+        prop_assert_eq!(world.cluster.number(), world.invariants.wanted.or(Some(REPLICAS)), "user's value was lost");
         prop_assert_eq!(&*world.record(), &None);
-        prop_assert!(!world.cluster.pods.iter().any(super::Pod::is_marked), "a mark is left");
+        prop_assert!(!world.cluster.pods.iter().any(super::Pod::is_marked), "a pod still has Belay's deletion cost");
         let holds = world.cluster.holds.iter().filter(|hold| world.cluster.find(&hold.spec.victim_uid).is_none());
-        prop_assert_eq!(holds.count(), 0, "completed holds are never deleted");
+        prop_assert_eq!(holds.count(), 0, "the hold of a deleted pod was never deleted");
     }
 
     /// Checks histories that contain only drains of pods that become ready. Availability never drops below its level at

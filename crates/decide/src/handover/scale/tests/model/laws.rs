@@ -64,14 +64,14 @@ impl World {
         assert_ne!(number, present, "the write does not change the replica count");
         self.watch_record(before, record);
         let surge = record.map_or(0, |record| record.surge);
-        assert!((0..=self.config.max_surge).contains(&surge), "{surge} added");
+        assert!((0..=self.config.max_surge).contains(&surge), "a surge of {surge} is outside 0..=surgeReplicas");
         if let Some(record) = record.filter(|record| record.surge > 0) {
-            assert_eq!(number, Some(record.raised()), "the record matches the written value");
+            assert_eq!(number, Some(record.raised()), "the record must match the written value");
             let maximum = self.config.maximum.unwrap_or(i32::MAX);
-            assert!(record.raised() <= maximum, "{} beyond the maximum", record.raised());
+            assert!(record.raised() <= maximum, "{} replicas exceed the autoscaler's maximum", record.raised());
         } else {
-            assert_eq!(number, before.and_then(|before| before.original), "restored to the original value");
-            assert!(self.invariants.raised, "restored twice");
+            assert_eq!(number, before.and_then(|before| before.original), "the original value must be restored");
+            assert!(self.invariants.raised, "the replica count was restored twice");
             self.invariants.raised = false;
             self.invariants.counts[1] += 1;
         }
@@ -140,7 +140,7 @@ impl World {
         self.invariants.held.insert(victim.uid.to_string());
         let asked = *self.invariants.drain_began.entry(victim.uid.to_string()).or_insert(self.time);
         if lag == [0; 3] {
-            assert!(self.now() < self.limit(asked), "held beyond the limit");
+            assert!(self.now() < self.limit(asked), "the pod is held beyond readinessDeadlineSeconds");
             assert!(held.deadline <= self.limit(asked));
         }
     }
@@ -162,7 +162,7 @@ impl World {
         self.invariants.reasons.extend(outcomes.map(|outcome| outcome.as_str().to_owned()));
         let available = self.cluster.available(self.now());
         if !self.invariants.disrupted && self.invariants.floor > 0 {
-            assert!(available >= self.invariants.floor, "{available} available of {}", self.invariants.floor);
+            assert!(available >= self.invariants.floor, "{available} available, {} required", self.invariants.floor);
         }
     }
 }
