@@ -1,5 +1,6 @@
-//! Compares the bare handler and full ranking with the first release (`78c12ca`). Other targets are ratios to these two,
-//! and a ratio also improves if its denominator gets slower. That commit's benchmark is built with the same compiler.
+//! Compares the bare handler and full ranking with Belay's first version (`78c12ca`). Other targets are ratios to these
+//! two, and a ratio also improves if its denominator gets slower. That commit's benchmark is built with the same
+//! compiler.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -13,7 +14,7 @@ use crate::memory::environment;
 use crate::process::{Process, path_from_env};
 use crate::table::{Table, Turns};
 
-/// The environment variable with the path of the first release's benchmark.
+/// The environment variable with the path of the first version's benchmark.
 const BASELINE_VAR: &str = "BELAY_BASELINE_FIGURES";
 
 /// Few rounds suffice: each takes seconds and is already a median.

@@ -108,7 +108,7 @@ impl Target {
         answers.during(&turn)
     }
 
-    /// Sends requests at [`RATE`] while `happens` runs.
+    /// Sends requests at [`RATE`] while `action` runs.
     pub(crate) fn at_rate_while<R>(&self, happens: impl FnOnce() -> anyhow::Result<R>) -> anyhow::Result<(Samples, R)> {
         let log = self.body.with_extension("log");
         // h2load appends to the file.
@@ -126,7 +126,7 @@ impl Target {
         std::thread::sleep(Duration::from_millis(u64::from(5 * INTERVAL_MS)));
         drop(h2load);
         let mut answers = Vec::new();
-        // Start (µs since 1970), status, microseconds.
+        // Each line has the start time (µs since 1970), the HTTP status and the latency in µs.
         for line in fs::read_to_string(&log)?.lines() {
             let [start, status, took] = line.split('\t').collect::<Vec<_>>()[..] else { continue };
             ensure!(status == "200", "{} responded with status {status}", self.path);

@@ -80,7 +80,7 @@ impl From<Vec<f64>> for Times {
     }
 }
 
-/// Paired measurements of two subjects, one pair per round.
+/// Paired measurements of two subjects, one pair per turn (a measurement round).
 pub(crate) struct Turns<T = f64>(Vec<(T, T)>);
 
 impl<T> Turns<T> {

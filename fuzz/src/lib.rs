@@ -27,7 +27,7 @@ use serde_json::{Value, json};
 
 pub use seeds::{TARGETS, seeds};
 
-/// Skips input that is not UTF-8, because a user cannot have written it as text.
+/// Returns the input as text, or `None` if it is not UTF-8. Such input is skipped, because a user cannot have typed it.
 fn text(data: &[u8]) -> Option<&str> {
     std::str::from_utf8(data).ok()
 }

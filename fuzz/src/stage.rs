@@ -1,4 +1,4 @@
-//! A webhook with a populated cache, and the invariants of its responses.
+//! The stage, which is the fuzz fixture: a webhook with a populated cache. Also checks the invariants of its responses.
 
 use std::cell::LazyCell;
 use std::convert::Infallible;
@@ -168,7 +168,8 @@ impl Stage {
         kinds
     }
 
-    /// Checks the status and UID, and returns the review's `response`. Returns `None` if the request was not a review.
+    /// Checks the status and UID, and returns the review's `response`. `readable` is the request's UID. If it is
+    /// `None`, the request was not a parsable review: the status must be 400, and the result is `None`.
     fn judge(&self, readable: Option<&str>, response: Response<Body>) -> Option<Value> {
         let status = response.status();
         let bytes = self.runtime.block_on(to_bytes(response.into_body(), usize::MAX)).expect("a body");

@@ -71,12 +71,12 @@ fn write(table: &str) -> anyhow::Result<()> {
     fs::write(&path, written).with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// Builds the first release's benchmark from source, and returns its path.
+/// Builds the benchmark of Belay's first version from source, and returns its path.
 fn baseline() -> anyhow::Result<PathBuf> {
     let source = programs::released::FIRST.source()?;
     let mut command = workspace::cargo();
     command.args(["bench", "--no-run", "--locked", "--package=belay", "--bench=figures"]);
-    // Use a separate target directory, because Cargo would confuse that release's packages with the current ones.
+    // Use a separate target directory, because Cargo would confuse that version's packages with the current ones.
     let built = workspace::build(command.arg("--target-dir=target").current_dir(&source))
         .with_context(|| format!("cannot build the benchmark in {}", source.display()))?;
     built

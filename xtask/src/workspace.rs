@@ -67,7 +67,8 @@ pub(crate) fn build(cargo: &mut Command) -> anyhow::Result<Vec<Executable>> {
     Ok(messages.context("cargo wrote no JSON")?.into_iter().filter_map(executable).collect())
 }
 
-/// Returns a path to the `belay` binary that stays the same file when another build replaces `target/debug/belay`.
+/// Copies the `belay` binary to `target/xtask/<xtask_command>/belay`, and returns that path. The copy stays the same
+/// file when another build replaces `target/debug/belay`.
 pub(crate) fn pin(belay: &Path, user: &str) -> anyhow::Result<PathBuf> {
     let directory = target_dir()?.join("xtask").join(user);
     let (pinned, temporary) = (directory.join("belay"), directory.join(format!("belay.{}", std::process::id())));
