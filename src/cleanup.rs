@@ -1,5 +1,5 @@
-//! `belay cleanup`: removes the annotations and labels that Belay set on pods, reverts surges, and undoes unfinished
-//! consolidations. It does not modify values that other clients set.
+//! `belay cleanup`: removes the annotations and labels that Belay set on pods, reverts surges (the extra replicas that
+//! a Scale handover adds), and undoes unfinished consolidations. It does not modify values that other clients set.
 //!
 //! The chart's hooks run it before an uninstall, and after an upgrade that disables a capability. The controller and
 //! webhook must stop writing first ([`stop`]), or they would restore what the cleanup removes.
@@ -54,7 +54,7 @@ pub(crate) struct Options<'a> {
     pub(crate) report: &'a dyn Fn(&Report) -> anyhow::Result<()>,
 }
 
-/// The annotations that are not removed, because an enabled capability maintains them.
+/// The capabilities that are still enabled. The cleanup keeps the annotations, labels and surges that they maintain.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Keep {
     pub(crate) busy_hints: bool,
@@ -91,7 +91,8 @@ pub(crate) async fn run(release: &Installation<'_>, options: &Options<'_>) -> an
                 );
                 return Ok(());
             }
-            // Belay may be in the middle of being installed, so do not stop it.
+            // Neither the controller nor the MutatingWebhookConfiguration exists. An installation may be about to
+            // create them, so skip the stop. The cleanup below still runs.
             None => false,
         };
         let holds = if is_webhook_active {
@@ -104,12 +105,14 @@ pub(crate) async fn run(release: &Installation<'_>, options: &Options<'_>) -> an
         };
         return clean(client, options).await.with_context(|| format!("Belay is stopped and {holds}, but {UNFINISHED}"));
     }
-    // Most clusters need no cleanup after an upgrade. Check first, so that they do not wait for the rollout.
+    // Without `--stop-controller`, the cleanup must wait for the controller's rollout before it writes. Most clusters
+    // have nothing to clean up, so do a read-only pass first, and return without waiting if it finds nothing.
     let found = FullPass::run(client, None, options.keep).await?;
     let holds = clean_holds(client, None, options).await?;
     let command = if options.keep_consolidation { Ok(None) } else { commands::leftovers(client).await };
-    // The hook can list NodeClaims only if the previous leader may be in Execute mode. That leader can still start a
-    // command.
+    // `Some` means that the caller can list NodeClaims. The chart grants its hook that permission only if the previous
+    // leader may be in Execute mode. That leader can start a consolidation command until the rollout replaces it, so
+    // the hook must wait and clean up even if there are no leftovers yet.
     let may_have_command = matches!(&command, Ok(Some(left)) if options.as_hook || !left.is_empty());
     if options.dry_run || (found.found() + holds.found == 0 && !may_have_command) {
         let left = command.as_ref().ok().cloned().flatten().unwrap_or_default();
@@ -129,7 +132,8 @@ async fn clean_holds(client: &Client, rate: Option<&TokenBucket>, options: &Opti
     if options.keep_holds || options.keep.handovers { Ok(Pass::default()) } else { holds::pass(client, rate).await }
 }
 
-/// Removes everything that Belay wrote, and reports the changed objects.
+/// Removes what Belay wrote, except what `options` keeps, and reports the changed objects. Repeats the pass over surges
+/// and pods until a complete pass finds nothing.
 async fn clean(client: &Client, options: &Options<'_>) -> anyhow::Result<()> {
     let rate = TokenBucket::new(WRITES_PER_SECOND);
     // Undo the consolidation first, because its taint makes a node unusable. A failure here does not stop the pod
@@ -142,7 +146,8 @@ async fn clean(client: &Client, options: &Options<'_>) -> anyhow::Result<()> {
         let is_over = passes.found() == 0 && passes.pods.is_complete && passes.surges.is_complete;
         done.add(passes.surges.objects.into_iter().chain(passes.pods.objects));
         if is_over {
-            // Delete holds once, at the end: a running webhook recreates them as long as a drain continues.
+            // Delete the EvictionHolds only once, after the last pass. A running webhook recreates them as long as a
+            // drain continues, so passes that included them might never find nothing.
             done.add(clean_holds(client, Some(&rate), options).await?.objects);
             return (options.report)(&done).and(command);
         }
@@ -186,6 +191,7 @@ struct Pass {
     found: usize,
     /// Objects that were cleaned up, or would be in a dry run.
     objects: Vec<Cleaned>,
+    /// The error messages of writes that the API server rejected.
     refused: Vec<String>,
     /// Whether the pass reached the end of the list.
     is_complete: bool,
@@ -257,8 +263,9 @@ async fn pass(client: &Client, rate: Option<&TokenBucket>, keep: Keep) -> anyhow
 
 /// Returns the changes that remove Belay's keys and its ownership record from a pod, or `None` if there are none.
 ///
-/// Removes only keys that Belay can write. Anyone who can edit the pod can edit the record, and the caller may have
-/// more permissions than that user.
+/// The ownership record is the `belay.dev/managed` annotation, which lists the keys that Belay set. Anyone who can edit
+/// the pod can add other keys to it, and the cleanup may run with more permissions than that user. So a listed key is
+/// removed only if it is one that Belay can write (`hints::keys`).
 fn cleanup_changes(meta: &ObjectMeta, keep: Keep) -> Option<BTreeMap<Key, Option<String>>> {
     let annotations = meta.annotations.as_ref()?;
     let text = annotations.get(MANAGED_ANNOTATION)?;

@@ -22,7 +22,8 @@ pub(crate) struct Input {
 }
 
 impl Input {
-    /// Prepares a cluster for simulation, using its snapshot time and Kubernetes version. Calls `see` for each object.
+    /// Prepares a cluster for simulation, using its snapshot time and Kubernetes version. Calls `on_object` for each
+    /// object.
     pub(crate) fn from_cluster(cluster: Cluster, see: &mut dyn FnMut(&Object)) -> anyhow::Result<Self> {
         let about = cluster.info.clone();
         let mut builder = Builder::default();

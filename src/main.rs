@@ -2,7 +2,8 @@
 
 use std::process::ExitCode;
 
-/// mimalloc returns the memory of a full list to the operating system. glibc's allocator keeps it.
+/// mimalloc returns the memory that listing all objects of a kind used to the operating system. glibc's allocator
+/// keeps it.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,4 +1,4 @@
-//! Starts and stops the two servers.
+//! Starts and stops the two servers: the admission webhook and the controller.
 
 mod admin;
 pub(crate) mod controller;

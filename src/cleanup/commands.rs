@@ -1,4 +1,5 @@
-//! Undoes an unfinished consolidation command, as the controller does after it leaves `Execute` mode.
+//! Undoes an unfinished consolidation command (nodes to remove, plus at most one replacement node), as the controller
+//! does after it leaves `Execute` mode.
 
 use anyhow::bail;
 use belay_core::labels::REPLACEMENT;
@@ -23,12 +24,13 @@ use belay_cluster::rate::TokenBucket;
 /// Returns what [`undo`] would remove. Returns `None` if Karpenter is not installed or a read is forbidden.
 pub(super) async fn leftovers(client: &Client) -> anyhow::Result<Option<Vec<Cleaned>>> {
     let Some(mut seen) = read_state(client).await? else { return Ok(None) };
-    // Skip to the writes that follow the recording of the withdrawal.
+    // The first write of an undo only sets the step to `Withdrawing`. Assume that it has happened, so that `actions`
+    // returns the removals that follow it.
     seen.execution.iter_mut().filter(|it| it.step != Step::Deleting).for_each(|it| it.step = Step::Withdrawing);
     Ok(Some(actions(&seen).iter().filter_map(cleaned).collect()))
 }
 
-/// Undoes the command and adds the changed objects to `done`.
+/// Undoes the command and adds the changed objects to `changed`.
 ///
 /// Like the controller, it records the withdrawal first. A leader that is still running then sees the changed record,
 /// and does not delete a node whose replacement this function removes.

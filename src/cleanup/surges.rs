@@ -1,4 +1,4 @@
-//! Reverts surges that no controller will revert.
+//! Reverts surges, the extra replicas that Scale handovers add, when no controller remains to revert them.
 //!
 //! Objects are listed as metadata only, which is all that most clusters need. An object with a surge is then read in
 //! full, because the replica count must come from the version that is patched.
@@ -118,7 +118,7 @@ async fn undo_surge(
     with_timeout(what, write_surge(api, scaler_kind, &object_ref(&object.metadata), number, None)).await.map(drop)
 }
 
-/// Returns the replica count from before the surge. If another client has changed the count since, returns `number`.
+/// Returns the replica count from before the surge. If another client has changed the count since, returns `current`.
 fn restored_replicas(number: Option<i32>, record: Option<&SurgeRecord>) -> Option<i32> {
     match record {
         Some(record) if number == record.field_value() => record.original,

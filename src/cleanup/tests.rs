@@ -26,7 +26,8 @@ fn list(items: &[Value], next: &str) -> Reply {
         "metadata": {"resourceVersion": "9", "continue": next}, "items": items}))
 }
 
-/// Serves two pages of pods: one annotated pod on each, and a plain pod on the first. `bent` can override any response.
+/// Serves two pages of pods: one annotated pod on each, and a plain pod on the first. `override_reply` can replace any
+/// response.
 async fn cluster(bent: impl Fn(&RecordedRequest) -> Option<Reply> + Send + Sync + 'static) -> ApiServer {
     ApiServer::start(move |asked| {
         if let Some(reply) = bent(asked) {

@@ -58,7 +58,7 @@ fn gate(text: &str) -> Result<(String, bool), String> {
 }
 
 impl InputArgs {
-    /// Reads the input that the flags specify. Calls `see` for each object in the cluster.
+    /// Reads the input that the flags specify. Calls `on_object` for each object in the cluster.
     pub(super) async fn read(
         &self,
         connect: &ConnectArgs,

@@ -310,7 +310,8 @@ impl Fetcher<'_> {
         }
     }
 
-    /// Loads the objects that handover decisions read in this namespace into `index`. Returns the namespace's holds.
+    /// Loads the namespace's pods and EvictionHolds into `index`, and returns the holds. If `with_handover_objects` is
+    /// set, also loads the other objects that handover decisions read.
     async fn load_index(&mut self, index: &Index, handovers: bool) -> Vec<HoldView> {
         let mut sink = IndexSink(index.clone());
         let pods: Vec<PodSubset> = self.list("pods").await;

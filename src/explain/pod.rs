@@ -1,4 +1,5 @@
-//! Explains a pod: its busy state, its hints, and the result of evicting it.
+//! Explains a pod: its busy state, its hints (annotations and labels such as safe-to-evict), and the result of
+//! evicting it.
 
 use std::collections::BTreeMap;
 use std::fmt;

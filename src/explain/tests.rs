@@ -180,21 +180,27 @@ async fn eviction_result_matches_webhook_response() {
   states: [{state: Busy, when: has(pod.metadata.annotations.work)}]
 ";
     let table = [
-        ("idle, and alone", vec![runner_pod(), runner(false)], RULES, false, "Idle"),
-        ("busy", vec![runner_pod(), runner(true)], RULES, true, "PodBusy"),
-        ("its owner is gone", vec![runner_pod()], RULES, true, "PodStateUnknown"),
+        ("the pod is idle and has no policy", vec![runner_pod(), runner(false)], RULES, false, "Idle"),
+        ("the pod is busy", vec![runner_pod(), runner(true)], RULES, true, "PodBusy"),
+        ("the pod's owner no longer exists", vec![runner_pod()], RULES, true, "PodStateUnknown"),
         (
-            "its owner cannot be read",
+            "the pod's owner cannot be read",
             vec![runner_pod(), (OWNER, Reply::Status(403, "forbidden"))],
             RULES,
             true,
             "PodStateUnknown",
         ),
-        ("released", vec![runner_pod(), runner(true), (HOLDS, list(&[hold("Released")]))], RULES, false, "Released"),
-        ("idle, and protected by a policy", web(false), own, true, "AwaitingRestart"),
-        ("busy, and protected by a policy", web(true), own, true, "PodBusy"),
         (
-            "released by its rule, and protected by a policy",
+            "the busy pod's hold is released",
+            vec![runner_pod(), runner(true), (HOLDS, list(&[hold("Released")]))],
+            RULES,
+            false,
+            "Released",
+        ),
+        ("the pod is idle and a HandoverPolicy protects it", web(false), own, true, "AwaitingRestart"),
+        ("the pod is busy and a HandoverPolicy protects it", web(true), own, true, "PodBusy"),
+        (
+            "the busy hold is released, but a HandoverPolicy protects the pod",
             [web(true), vec![(HOLDS, list(&[hold("Released")]))]].concat(),
             own,
             true,
@@ -248,10 +254,10 @@ async fn configuration_defaults_to_config_map() {
     let good = "certs: {secretName: ca, dnsNames: [belay.svc]}\nwebhookConfigurations: {validating: b, mutating: b}";
     let other = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "x"}});
     let table = [
-        ("one", list(&[map(good), other]), Ok(())),
-        ("none", list(&[]), Err("Belay's ConfigMap was not found in namespace belay-system")),
-        ("two", list(&[map(good), map(good)]), Err("several Belay ConfigMaps in namespace belay-system")),
-        ("invalid", list(&[map("busy: {}")]), Err("busy")),
+        ("one ConfigMap has config.yaml", list(&[map(good), other]), Ok(())),
+        ("no ConfigMap", list(&[]), Err("Belay's ConfigMap was not found in namespace belay-system")),
+        ("two ConfigMaps", list(&[map(good), map(good)]), Err("several Belay ConfigMaps in namespace belay-system")),
+        ("invalid config.yaml", list(&[map("busy: {}")]), Err("busy")),
         ("forbidden", Reply::Status(403, "configmaps is forbidden"), Err("use --config to read it from a file")),
     ];
     for (name, answer, expected) in table {

@@ -28,13 +28,13 @@ fn text_reports_worst_result_and_replicas() {
     let table = [
         ("one attempt", vec![reached("a")], 0, "Webhook: reached\nAnswered by:\n  a, once\n".to_owned()),
         (
-            "several",
+            "several attempts all reach the webhook",
             vec![reached("b"), reached("a"), reached("b")],
             0,
             "Webhook: reached\n3 attempts: 3 Reached\nAnswered by:\n  a, once\n  b, 2 times\n".to_owned(),
         ),
         (
-            "one of several is missed",
+            "one of several attempts does not reach the webhook",
             vec![reached("a"), refused(), missed()],
             NOT_REACHED,
             format!(
@@ -43,7 +43,7 @@ fn text_reports_worst_result_and_replicas() {
             ),
         ),
         (
-            "one of several is refused",
+            "the API server refuses one of several attempts",
             vec![reached("a"), refused()],
             FAILED,
             "Webhook: unknown\n  the API server refuses the probe: HTTP 403: no such right\n\
@@ -85,7 +85,7 @@ struct Line {
     args: ProbeArgs,
 }
 
-/// Returns the installation that `args` selects among `belays`, given as namespaces and configuration names.
+/// Returns the installation that `args` selects among `installations`, given as namespaces and configuration names.
 async fn select_installation(
     belays: &'static [(&'static str, &'static str)],
     args: &[&str],
@@ -104,7 +104,7 @@ async fn select_installation(
         Reply::Json(serde_json::json!({ "metadata": {}, "items": items }))
     })
     .await;
-    let line = Line::try_parse_from(std::iter::once("probe").chain(args.iter().copied())).expect("good arguments");
+    let line = Line::try_parse_from(std::iter::once("probe").chain(args.iter().copied())).expect("valid arguments");
     let place = find_installation(&api.client, &line.args).await.map_err(|error| format!("{error:#}"))?;
     Ok(place.map(|(namespace, name)| format!("{namespace}/{name}")))
 }

@@ -141,9 +141,9 @@ impl MockCluster {
         let seen = fetch::cluster(&api.client, &testing::config(settings), "belay-system", now).await.unwrap();
         assert!(
             api.take_requests().iter().all(|asked| asked.method_and_path.starts_with("GET ")),
-            "nothing is changed"
+            "explain must send only GET requests"
         );
-        let report = node::explain(&seen, node, now).expect("there is such a node");
+        let report = node::explain(&seen, node, now).expect("the node exists");
         render(&report)
     }
 
@@ -442,7 +442,7 @@ async fn pending_removals_constraints_and_ties_are_reported() {
     assert_eq!(web["spreadOver"], json!(["topology.kubernetes.io/zone (maxSkew 2)"]));
     assert!(text.contains("kept balanced across topology.kubernetes.io/zone (maxSkew 2)"), "{text}");
     let next = web["next"].as_array().unwrap();
-    assert_eq!(next.len(), 5, "not all nine");
+    assert_eq!(next.len(), 5, "only the first five of nine removals are listed");
     assert!(next.iter().all(|next| next["node"] == "n1" && next["interchangeable"] == true), "{web}");
     assert!(text.contains("tied with the next pod"), "{text}");
 }
@@ -510,7 +510,7 @@ async fn node_report_lists_read_errors() {
     let expected =
         ["PodDisruptionBudgets", "NodeClaims", "NodePools"].map(|what| format!("{what}: User \"dev\" cannot"));
     assert_eq!(json["unread"], json!(expected));
-    assert_eq!(json["rank"]["place"], 2, "the rest is explained");
+    assert_eq!(json["rank"]["place"], 2, "the node is ranked despite the read errors");
     for unread in expected {
         assert!(text.contains(&format!("Not read: {unread}")), "{text}");
     }

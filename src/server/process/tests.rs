@@ -25,5 +25,5 @@ fn readiness_ignores_permanent_failure_of_optional_cache() {
     }
     assert_eq!(missing(), 0);
     terminate.cancel();
-    assert_eq!(missing(), 1, "shutting down");
+    assert_eq!(missing(), 1, "shutting down must make the server unready");
 }
