@@ -1,4 +1,5 @@
-//! Devices as selectors and constraints see them. Data that devices have in common is stored once.
+//! Device kinds. A kind holds the properties of a device that selectors and constraints read. Devices with equal
+//! properties can share a kind, and equal fields are stored once.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -114,8 +115,8 @@ pub(super) struct Kinds {
 }
 
 impl Kinds {
-    /// Adds a device's kind and returns its index. `like` is a device that is probably similar, with its kind, because
-    /// comparing fields is cheaper than looking them up.
+    /// Adds a device's kind and returns its index. `similar` is a device that probably has the same fields, with its
+    /// kind. Its fields are reused if they are equal, because comparing fields is cheaper than looking them up.
     pub(super) fn add(&mut self, driver: &Arc<str>, device: &Device, like: Option<(&Device, u32)>) -> u32 {
         let mut fields = Vec::with_capacity(device.attributes.len() + device.capacity.len());
         let mut others = like

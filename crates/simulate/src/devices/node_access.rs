@@ -52,7 +52,7 @@ impl<'a> NodeAccessResolver<'a> {
         }
     }
 
-    /// Appends the nodes that `place` selects.
+    /// Appends the nodes that `access` selects.
     pub(super) fn list(&self, place: NodeAccess, nodes: &mut Vec<u32>) {
         match place {
             NodeAccess::Local(node) => nodes.extend(node),

@@ -1,4 +1,5 @@
 //! Builds an inventory from ResourceSlices: selects the newest generation, validates pools and maps devices to nodes.
+//! A pool here is a DRA resource pool (the slices that share a driver and a pool name), not a NodePool.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -194,7 +194,8 @@ pub(super) fn amounts(
     capacities.map(move |(name, has)| capacity::consumed(has, asked.capacity.get(name).copied(), is_fractional))
 }
 
-/// Returns why a device lacks the capacity for a request, if it does. `left` returns each remaining capacity.
+/// Returns why a device lacks the capacity for a request, if it does. `remaining` returns the unallocated amount of the
+/// capacity at an index.
 pub(super) fn capacity_obstacle(
     catalog: &Catalog,
     asked: &Alternative,

@@ -1,17 +1,19 @@
-//! The objects that the prediction of new nodes reads and that the cluster model does not store.
+//! The instance types and DRA objects that are needed to predict new nodes. The `Cluster` does not store them.
 
 use std::collections::BTreeMap;
 
 use super::InstanceType;
 use crate::objects::{DeviceClass, DeviceTaintRule, ResourceClaim, ResourceClaimTemplate, ResourceSlice};
 
-/// The input needed only to predict new nodes other than each pool's next node.
+/// The input of a `Predictor`, in addition to the `Cluster`. The builder uses it to predict each pool's next node, then
+/// returns it so that `belay template` can predict a node from any reference node.
 pub(crate) struct PredictorInput {
     pub(crate) devices: DeviceObjects,
     pub(crate) types: Vec<InstanceType>,
 }
 
-/// The `resource.k8s.io` objects, by name.
+/// The DRA (`resource.k8s.io`) objects. ResourceClaims and ResourceClaimTemplates are keyed by namespace and name, and
+/// the cluster-scoped kinds by name.
 #[derive(Debug, Default)]
 pub(crate) struct DeviceObjects {
     pub(crate) slices: BTreeMap<String, ResourceSlice>,

@@ -1,4 +1,5 @@
-//! Allocates devices on a new node. The devices that a pod gets depend on the node's eventual instance type.
+//! Allocates devices on a new node. The devices that a pod gets depend on the node's eventual instance type, so they
+//! are tracked for each possible machine (the set of devices that an instance type has).
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Selects the existing node that a pool's next node is modeled on, and excludes its node-specific state.
+//! Selects a pool's reference node, which is the existing node that the pool's next node is predicted from. Also
+//! removes what applies only to that node, such as its name and its ephemeral taints.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -90,7 +91,8 @@ impl ReferenceNode {
         taints.filter(|taint| !taint.is_ephemeral(names) && is_of_all(taint)).collect()
     }
 
-    /// Returns the reference node's static pods, plus any that all peers have, which its kubelet may not have reported.
+    /// Returns the reference node's static pods, plus any that all other peers have, because the reference node's
+    /// kubelet may not have reported them yet.
     pub(crate) fn static_pods(
         &self,
         names: &mut Names,

@@ -39,14 +39,14 @@ fn pruning_rejects_typical_pods_within_step_limit() {
     let pairs = slice(0, gpus(60, |index| json!({"attributes": {"pair": {"int": index / 2}}})));
     let first = selecting("device.attributes['gpu.io'].index == 0");
     let table = [
-        ("7 of 8 on one NUMA node", slice(0, plain(8)), vec![aligned(7)]),
-        ("32 of 62 on one NUMA node", slice(0, plain(62)), vec![aligned(32)]),
+        ("7 of 8 devices must share a NUMA node", slice(0, plain(8)), vec![aligned(7)]),
+        ("32 of 62 devices must share a NUMA node", slice(0, plain(62)), vec![aligned(32)]),
         ("32 claims on 31 devices", slice(0, plain(31)), vec![count(1); 32]),
-        ("21 aligned triples on 2 NUMA nodes of 32", slice(0, plain(64)), vec![aligned(3); 21]),
-        ("31 of 30 different values", pairs, vec![constrained(count(31), "distinctAttribute", "pair")]),
-        ("25 partitions of 8 times 3", partitioned(8, 8, 3), vec![count(25)]),
-        ("25 claims of a partition", partitioned(8, 8, 3), vec![count(1); 25]),
-        ("25 shares of 8 times 3", shared(8), vec![share(3); 25]),
+        ("21 claims for 3 aligned devices, with 32 per NUMA node", slice(0, plain(64)), vec![aligned(3); 21]),
+        ("31 distinct values, but only 30 exist", pairs, vec![constrained(count(31), "distinctAttribute", "pair")]),
+        ("25 partitions from 8 counter sets that each allow 3", partitioned(8, 8, 3), vec![count(25)]),
+        ("25 claims for one partition each, but only 24 fit", partitioned(8, 8, 3), vec![count(1); 25]),
+        ("25 shares of 8 devices that each allow 3", shared(8), vec![share(3); 25]),
         ("any 30 devices, then the same device twice", slice(0, plain(64)), vec![count(30), first.clone(), first]),
     ];
     for (what, slice, claims) in table {
