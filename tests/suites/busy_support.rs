@@ -122,7 +122,7 @@ pub(crate) fn preset(name: &str) -> anyhow::Result<Vec<Value>> {
     let own = Path::new(env!("CARGO_MANIFEST_DIR"));
     let path = own.join("../charts/belay/files/presets").join(format!("{name}.yaml"));
     let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    serde_saphyr::from_str(&text).with_context(|| format!("{} holds no rules", path.display()))
+    serde_saphyr::from_str(&text).with_context(|| format!("cannot parse the rules in {}", path.display()))
 }
 
 /// Returns a runner template that selects one of the test rules.
@@ -165,7 +165,7 @@ pub(crate) fn mark(pod: &PodInfo, key: &str) -> Option<String> {
 /// Returns the values that Belay recorded as its own on a pod.
 pub(crate) fn record(pod: &PodInfo) -> anyhow::Result<BTreeMap<String, Option<String>>> {
     let Some(text) = mark(pod, RECORD) else { return Ok(BTreeMap::new()) };
-    serde_json::from_str(&text).with_context(|| format!("the record is {text:?}"))
+    serde_json::from_str(&text).with_context(|| format!("cannot parse the record annotation {text:?}"))
 }
 
 /// Checks that the pod has exactly the hints `ours` and `theirs`, and that only `ours` are recorded as Belay's.
@@ -252,6 +252,6 @@ pub(crate) async fn try_evict(ns: &Namespace, pod: &str) -> anyhow::Result<Optio
 pub(crate) async fn ensure_held(ns: &Namespace, pod: &str, cause: &str) -> anyhow::Result<Denial> {
     match try_evict(ns, pod).await? {
         Some(refusal) if refusal.cause == cause => Ok(refusal),
-        other => bail!("the eviction of {pod} is not held as {cause}: {other:?}"),
+        other => bail!("expected the eviction of {pod} to be denied with reason {cause}, got {other:?}"),
     }
 }

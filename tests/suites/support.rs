@@ -57,7 +57,7 @@ pub(crate) async fn hold_of(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<
 pub(crate) async fn hold_in_phase(ns: &Namespace, victim: &PodInfo, phase: &str) -> anyhow::Result<Value> {
     ns.eventually(&format!("the hold of {} is {phase}", victim.name), SOON, async || {
         let hold = hold_of(ns, victim).await?;
-        ensure!(hold["status"]["phase"] == *phase, "it is {}", hold["status"]);
+        ensure!(hold["status"]["phase"] == *phase, "the hold's status is {}", hold["status"]);
         Ok(hold)
     })
     .await
@@ -80,7 +80,7 @@ pub(crate) async fn events(ns: &Namespace, object: &str) -> anyhow::Result<Vec<S
 
 /// Like [`events`], but waits for one of each reason, because an Event is written after the change it reports.
 pub(crate) async fn events_with(ns: &Namespace, object: &str, reasons: &[&str]) -> anyhow::Result<Vec<String>> {
-    ns.eventually(&format!("Events {reasons:?} on {object}"), SOON, async || {
+    ns.eventually(&format!("{object} has the Events {reasons:?}"), SOON, async || {
         let told = events(ns, object).await?;
         for reason in reasons {
             ensure!(told.iter().any(|event| event.starts_with(*reason)), "no {reason} in {told:#?}");

@@ -52,7 +52,7 @@ fn uninstall_removes_only_belays_values() {
         scene.ensure_metadata(ns, &left).await?;
         scene.ensure_unmanaged(ns).await?;
         let jobs = ns.cluster().kubectl(["--namespace", "belay-system", "get", "jobs,pods", "-o", "name"]).ok().await?;
-        ensure!(!jobs.contains("cleanup"), "{jobs}");
+        ensure!(!jobs.contains("cleanup"), "the cleanup Job or its pod still exists: {jobs}");
         Ok(())
     });
 }
@@ -64,6 +64,7 @@ struct Scene<'a> {
     idle: String,
     /// A runner that starts a job after Belay is disabled.
     begun: String,
+    /// A pod whose `safe-to-evict` annotation was overwritten by another client.
     changed: String,
 }
 
@@ -80,7 +81,7 @@ impl<'a> Scene<'a> {
             arc.assign(runner, Listener::New).await?;
             wait_for_hints(ns, runner, WORKING, &[]).await?;
         }
-        // Remove the hint repeatedly, until Belay records that it stopped managing it.
+        // Remove the do-not-disrupt annotation repeatedly, until Belay records that it stopped managing it.
         ns.eventually("Belay stops managing the hint", PATIENCE, async || {
             let pod = ns.pod_info(&stripped).await?;
             if mark(&pod, KARPENTER).is_some() {
@@ -95,7 +96,7 @@ impl<'a> Scene<'a> {
         worker(ns, &changed, "all-hints", "nothing").await?;
         patch_metadata(ns, &changed, json!({ "annotations": { SAFE: "false" } })).await?;
         wait_for_hints(ns, &changed, NOTHING, &[(SAFE, "false")]).await?;
-        // A pod that is created with its own values.
+        // A pod whose creator already set two of the hints.
         let own = json!({
             "name": "own", "annotations": { SAFE: "true" },
             "labels": { "test.belay.dev/rule": "all-hints", "belay.dev/busy": "no", "doing": "working" },
@@ -105,9 +106,9 @@ impl<'a> Scene<'a> {
         worker(ns, "finished", "patient", "working").await?;
         ns.ready("finished", PATIENCE).await?;
         ns.cluster().finish_pod(ns.name(), "finished", 0)?;
-        ns.eventually("a pod has ended", PATIENCE, async || {
+        ns.eventually("the pod has succeeded", PATIENCE, async || {
             let phase = ns.pod_info("finished").await?.pod.status.and_then(|status| status.phase);
-            ensure!(phase.as_deref() == Some("Succeeded"), "it is {phase:?}");
+            ensure!(phase.as_deref() == Some("Succeeded"), "the pod's phase is {phase:?}");
             Ok(())
         })
         .await?;
@@ -122,7 +123,7 @@ impl<'a> Scene<'a> {
         for pod in ns.pods("").await? {
             let mut all = metadata(&pod);
             for (key, value) in record(&pod)? {
-                ensure!(value.is_none() || all.get(&key) == value.as_ref(), "{}: {key}", pod.name);
+                ensure!(value.is_none() || all.get(&key) == value.as_ref(), "{}: stale record of {key}", pod.name);
                 ours += usize::from(all.remove(&key).is_some());
             }
             all.remove(RECORD);
@@ -135,7 +136,7 @@ impl<'a> Scene<'a> {
     async fn ensure_metadata(&self, ns: &Namespace, expected: &BTreeMap<String, Metadata>) -> anyhow::Result<()> {
         for pod in ns.pods("").await? {
             let all = metadata(&pod);
-            let expected = expected.get(&pod.name).with_context(|| format!("{} is new", pod.name))?;
+            let expected = expected.get(&pod.name).with_context(|| format!("unexpected pod {}", pod.name))?;
             ensure!(all == *expected, "{} is left with {all:#?}, not {expected:#?}", pod.name);
         }
         ensure!(mark(&ns.pod_info("own").await?, BUSY).as_deref() == Some("no"), "the user's label changed");

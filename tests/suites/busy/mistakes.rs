@@ -30,12 +30,12 @@ fn unknown_owner_field_warns_on_upgrade_and_fails_install() {
         })
         .await?;
         belay.uninstall().await?;
-        // Helm treats the second attempt as an upgrade.
+        // Try twice, because Helm treats an attempt that follows a failed install as an upgrade.
         for _ in 0..2 {
-            let refusal = ns.cluster().install_belay(values.clone()).await.err().context("it was installed")?;
+            let refusal = ns.cluster().install_belay(values.clone()).await.err().context("the install succeeded")?;
             let expected = format!("invalid configuration /etc/belay-check/rules.yaml: busyHints.rules: {MISTAKE}");
             ensure!(refusal.to_string().contains(&expected), "{refusal}");
-            ensure!(get("deployments").await?.is_empty(), "something was installed");
+            ensure!(get("deployments").await?.is_empty(), "the failed install created a Deployment");
         }
         Ok(())
     });

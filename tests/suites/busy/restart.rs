@@ -22,7 +22,7 @@ fn restarted_controllers_write_only_missed_changes() {
             wait_for_hints(ns, runner, WORKING, &[]).await?;
         }
         let before = written_pods(ns)?.len();
-        ensure!(before == 2, "{before} writes");
+        ensure!(before == 2, "expected 2 pod writes, got {before}");
 
         for controller in belay.controller_pods().await? {
             belay.kill(&controller)?;
@@ -44,7 +44,7 @@ fn restarted_controllers_write_only_missed_changes() {
 
 /// Waits until the killed controllers have restarted and one is the leader.
 async fn wait_for_restart(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
-    ns.eventually("the controllers are back", PATIENCE, async || {
+    ns.eventually("the controllers have restarted", PATIENCE, async || {
         for pod in belay.controller_pods().await? {
             let containers = pod.pod.status.as_ref().and_then(|status| status.container_statuses.clone());
             let container = containers.into_iter().flatten().next().context("no container")?;
@@ -62,7 +62,7 @@ async fn scale(ns: &Namespace, belay: &Belay, replicas: usize) -> anyhow::Result
     ns.cluster().kubectl(args).ok().await?;
     ns.eventually("the controllers are scaled", PATIENCE, async || {
         let pods = belay.controller_pods().await?;
-        ensure!(pods.len() == replicas && pods.iter().all(|pod| pod.ready), "there are {}", pods.len());
+        ensure!(pods.len() == replicas && pods.iter().all(|pod| pod.ready), "{} controller pods exist", pods.len());
         Ok(())
     })
     .await

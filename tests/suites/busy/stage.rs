@@ -62,6 +62,6 @@ pub(crate) fn ensure_written(ns: &Namespace, before: usize, runners: &[String]) 
     let mut expected = runners.to_vec();
     since.sort();
     expected.sort();
-    ensure!(since == expected, "{} writes, not {}: {since:?}", since.len(), expected.len());
+    ensure!(since == expected, "{} pod writes, expected {}: {since:?}", since.len(), expected.len());
     Ok(())
 }

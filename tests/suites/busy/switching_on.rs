@@ -41,7 +41,7 @@ fn hundred_existing_runners_get_hints_and_follow_their_jobs() {
         let expected = is(&busy, &waiting);
         wait_for_all_hints(ns, expected.iter().map(|(name, marks)| (name, *marks))).await?;
         let all: Vec<_> = busy.iter().chain(&waiting).cloned().collect();
-        ensure!(all.len() == 100, "{} runners", all.len());
+        ensure!(all.len() == 100, "expected 100 runners, got {}", all.len());
         ensure_written(ns, 0, &all)?;
 
         let begun: Vec<_> = idle.iter().step_by(4).map(|(_, _, runner)| runner.clone()).collect();

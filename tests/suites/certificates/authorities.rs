@@ -91,5 +91,5 @@ pub(crate) fn one_hour_ca() -> anyhow::Result<CaSecret> {
 pub(crate) fn year_old_ca() -> anyhow::Result<CaSecret> {
     let made = clock::now() + REMAINING_VALIDITY - CA_LIFETIME;
     let step = Step::Create { keep: Vec::new() };
-    step.apply(None, "belay-ca", made)?.context("a first Secret is written")
+    step.apply(None, "belay-ca", made)?.context("Step::Create returned no Secret")
 }

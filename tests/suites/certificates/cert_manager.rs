@@ -139,7 +139,7 @@ fn params(spec: &Value) -> anyhow::Result<CertificateParams> {
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
     } else {
         let usages = spec["usages"].as_array().cloned().unwrap_or_default();
-        ensure!(usages.contains(&json!("server auth")), "no server's certificate: {spec}");
+        ensure!(usages.contains(&json!("server auth")), "the Certificate lacks the `server auth` usage: {spec}");
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     }
@@ -195,8 +195,8 @@ async fn inject_all(client: &Client) -> anyhow::Result<()> {
 /// Returns the CA that an injection annotation refers to.
 async fn requested_ca(client: &Client, annotation: Option<&String>) -> anyhow::Result<Option<ByteString>> {
     let Some(annotation) = annotation else { return Ok(None) };
-    let (namespace, name) = annotation.split_once('/').context("not namespace/name")?;
-    ensure!(namespace == SYSTEM, "a Certificate of {namespace}");
+    let (namespace, name) = annotation.split_once('/').context("the annotation is not namespace/name")?;
+    ensure!(namespace == SYSTEM, "the Certificate is in the unexpected namespace {namespace}");
     let certificate = certificates(client).get(name).await?;
     let secret = certificate.data["spec"]["secretName"].as_str().context("no secretName")?;
     let text = secret_reader(client, secret).await?;

@@ -32,7 +32,7 @@ fn no_call_fails_while_existing_secret_is_damaged_and_replaced() {
         let seen = hammer.seen();
         wait_for_trusted_cas(ns, seen, &[&old]).await?;
         wait_for_served_certificate(ns, &belay, seen, &first["tls.crt"]).await?;
-        hammer.ensure_no_failures(ns, "the start").await?;
+        hammer.ensure_no_failures(ns, "startup").await?;
 
         // Simulate a partial update: the certificate is new, but the key is the old one.
         let mut halves = first.clone();
@@ -41,7 +41,7 @@ fn no_call_fails_while_existing_secret_is_damaged_and_replaced() {
         ns.eventually("both replicas reject the mismatched key", PATIENCE, async || {
             for pod in belay.webhook_pods().await? {
                 let refused = belay.metric_sum(std::slice::from_ref(&pod), REFUSED, "").await?;
-                ensure!(refused == 1 && pod.ready, "{} has refused {refused}, ready: {}", pod.name, pod.ready);
+                ensure!(refused == 1 && pod.ready, "{}: {refused} rejections, ready: {}", pod.name, pod.ready);
             }
             Ok(())
         })
@@ -51,9 +51,9 @@ fn no_call_fails_while_existing_secret_is_damaged_and_replaced() {
         // Replace all values with no overlapping bundle. Replicas serve the old leaf until the new one is trusted.
         write(ns, SECRET, second.clone()).await?;
         wait_for_trusted_cas(ns, seen, &[&new, &old]).await?;
-        hammer.ensure_no_failures(ns, "the new authority's trust").await?;
+        hammer.ensure_no_failures(ns, "adding the new CA to the bundles").await?;
         wait_for_served_certificate(ns, &belay, seen, &second["tls.crt"]).await?;
-        hammer.ensure_no_failures(ns, "the replicas' move to the new certificate").await?;
+        hammer.ensure_no_failures(ns, "the switch to the new certificate").await?;
         rolling_restart(ns).await?;
         wait_for_served_certificate(ns, &belay, seen, &second["tls.crt"]).await?;
         hammer.ensure_no_failures(ns, "a rolling restart").await?;

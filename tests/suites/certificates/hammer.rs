@@ -91,7 +91,7 @@ pub(crate) struct ObservedCerts(Arc<Mutex<Observations>>);
 
 #[derive(Default)]
 struct Observations {
-    /// The `caBundle` of each entry, by its name.
+    /// The `caBundle` of each webhook entry, by kind of configuration (validating or mutating) and entry name.
     bundles: BTreeMap<&'static str, BTreeMap<String, Vec<u8>>>,
     endpoints: Vec<Endpoint>,
     /// Each replica's current certificate chain and the number of leaves it has served, by pod name.
@@ -134,7 +134,7 @@ impl Hammer {
         let (tally, seen) = (Arc::new(Mutex::new(Tally::default())), ObservedCerts::default());
         let mut tasks = start_watches(ns, &seen);
         ns.eventually("the endpoints and CA bundles are observed", SOON, async || {
-            ensure!(!seen.ready().is_empty() && seen.bundles().len() > 1, "not both yet");
+            ensure!(!seen.ready().is_empty() && seen.bundles().len() > 1, "no ready endpoint, or too few bundles");
             Ok(())
         })
         .await?;
@@ -174,7 +174,7 @@ impl Hammer {
                     now.creations - before.creations,
                     now.handshakes - before.handshakes,
                 ];
-                ensure!(now.failed > 0 || more.iter().all(|count| *count >= MORE), "{more:?} more");
+                ensure!(now.failed > 0 || more.iter().all(|count| *count >= MORE), "only {more:?} new calls");
                 Ok(now)
             })
             .await?;
@@ -273,13 +273,13 @@ async fn shake_hands(network: Arc<Network>, seen: ObservedCerts, tally: Arc<Mute
         let (Some(endpoint), Some((entry, bundle))) =
             (ready.get(turn % ready.len().max(1)), bundles.get(turn / ready.len().max(1) % bundles.len().max(1)))
         else {
-            let missing = anyhow::anyhow!("{} ready replicas, {} entries", ready.len(), bundles.len());
+            let missing = anyhow::anyhow!("{} ready replicas, {} webhook entries", ready.len(), bundles.len());
             record_outcome(&tally, |tally| &mut tally.handshakes, Err(missing));
             continue;
         };
         let outcome = tokio::time::timeout(HANDSHAKE_TIMEOUT, connect(&network, endpoint, bundle)).await;
-        let outcome = outcome.context("no handshake in time").and_then(|outcome| outcome);
-        let outcome = outcome.with_context(|| format!("a handshake of {} as {entry} trusts", endpoint.pod));
+        let outcome = outcome.context("the handshake timed out").and_then(|outcome| outcome);
+        let outcome = outcome.with_context(|| format!("handshake with {} using the caBundle of {entry}", endpoint.pod));
         record_outcome(
             &tally,
             |tally| &mut tally.handshakes,

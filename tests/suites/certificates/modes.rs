@@ -28,7 +28,7 @@ fn no_call_fails_during_mode_changes_and_cert_manager_renewal() {
         let victim = victim(ns).await?;
         let hammer = Hammer::start(ns, &victim).await?;
         let seen = hammer.seen();
-        hammer.ensure_no_failures(ns, "the start").await?;
+        hammer.ensure_no_failures(ns, "startup").await?;
         let own = String::from_utf8(read(ns, "belay-ca").await?["ca.crt"].clone())?;
         let cert_manager = CertManager::start(ns).await?;
 
@@ -36,7 +36,7 @@ fn no_call_fails_during_mode_changes_and_cert_manager_renewal() {
         let issued = String::from_utf8(read(ns, AUTHORITY).await?["tls.crt"].clone())?;
         wait_for_trusted_cas(ns, seen, &[&issued, &own]).await?;
         wait_for_served_certificate(ns, &belay, seen, &read(ns, LEAF).await?["tls.crt"]).await?;
-        hammer.ensure_no_failures(ns, "the change to cert-manager, with what was trusted before").await?;
+        hammer.ensure_no_failures(ns, "the change to cert-manager, with the old CA still trusted").await?;
 
         belay.upgrade(mode(&json!({ "mode": "certManager" }))).await?;
         wait_for_trusted_cas(ns, seen, &[&issued]).await?;
@@ -45,7 +45,7 @@ fn no_call_fails_during_mode_changes_and_cert_manager_renewal() {
         let before = read(ns, LEAF).await?["tls.crt"].clone();
         cert_manager.renew(LEAF).await?;
         let renewed = read(ns, LEAF).await?["tls.crt"].clone();
-        ensure!(before != renewed, "nothing was renewed");
+        ensure!(before != renewed, "the leaf certificate was not renewed");
         wait_for_served_certificate(ns, &belay, seen, &renewed).await?;
         hammer.ensure_no_failures(ns, "a renewal by cert-manager").await?;
 

@@ -33,7 +33,7 @@ fn no_call_fails_during_renewal_ca_rotation_and_restarts() {
         let hammer = Hammer::start(ns, &victim).await?;
         let seen = hammer.seen();
         wait_for_bundle(ns, seen, &first.bundle_pem()).await?;
-        hammer.ensure_no_failures(ns, "the start").await?;
+        hammer.ensure_no_failures(ns, "startup").await?;
 
         let replicas = belay.webhook_pods().await?;
         ns.eventually("both replicas have renewed their leaves twice", PATIENCE, async || {
@@ -43,7 +43,7 @@ fn no_call_fails_during_renewal_ca_rotation_and_restarts() {
         })
         .await?;
         wait_for_leaves_signed_by(ns, &belay, seen, &first.bundle_pem()).await?;
-        hammer.ensure_no_failures(ns, "renewals of leaves").await?;
+        hammer.ensure_no_failures(ns, "leaf renewals").await?;
 
         let restored = authorities::year_old_ca()?;
         write(ns, SECRET, restored.to_data()).await?;
@@ -53,32 +53,32 @@ fn no_call_fails_during_renewal_ca_rotation_and_restarts() {
                 secret.next().is_some().then_some(secret).context("there is no next CA yet")
             })
             .await?;
-        let next = published.next().context("it was just there")?.certificate().clone();
+        let next = published.next().context("the published Secret has no next CA")?.certificate().clone();
         ensure!(published.active() == restored.active(), "the next CA signs before it is trusted everywhere");
         let served: Vec<_> = published.retiring().collect();
-        ensure!(served == [first.active().certificate()], "replicas are served by an untrusted CA");
+        ensure!(served == [first.active().certificate()], "the CA that signed the served leaves is not kept as retiring");
         wait_for_bundle(ns, seen, &published.bundle_pem()).await?;
-        hammer.ensure_no_failures(ns, "Publish").await?;
+        hammer.ensure_no_failures(ns, "the Publish step").await?;
 
         rolling_restart(ns).await?;
         hammer.ensure_no_failures(ns, "a rolling restart between Publish and Activate").await?;
 
         ns.eventually("the next CA is activated", PATIENCE, async || {
             let secret = authority(ns).await?;
-            ensure!(secret.active().certificate() == &next, "the old one still signs");
+            ensure!(secret.active().certificate() == &next, "the old CA is still active");
             Ok(())
         })
         .await?;
-        hammer.ensure_no_failures(ns, "Activate").await?;
+        hammer.ensure_no_failures(ns, "the Activate step").await?;
         wait_for_leaves_signed_by(ns, &belay, seen, next.to_pem().as_bytes()).await?;
-        hammer.ensure_no_failures(ns, "the replicas' move to the new CA").await?;
+        hammer.ensure_no_failures(ns, "the switch to the new CA").await?;
 
         // The last leaf of an old CA is valid for another week. Backdate the Secret to skip that week.
         set(ns, SECRET, "observed-at", &ago(LEAF_LIFETIME + SignedDuration::from_mins(1))).await?;
         wait_for_bundle(ns, seen, next.to_pem().as_bytes()).await?;
         let retired = authority(ns).await?;
         ensure!(retired.retiring().next().is_none(), "an old CA is still trusted");
-        hammer.ensure_no_failures(ns, "Retire").await?;
+        hammer.ensure_no_failures(ns, "the Retire step").await?;
 
         rolling_restart(ns).await?;
         wait_for_leaves_signed_by(ns, &belay, seen, next.to_pem().as_bytes()).await?;

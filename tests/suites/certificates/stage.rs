@@ -29,7 +29,7 @@ pub(crate) const NAME: &str = "belay-webhook.belay-system.svc";
 /// Timeout that covers twice the settle time of a new CA, on a loaded machine.
 pub(crate) const PATIENCE: Duration = Duration::from_mins(8);
 
-/// Returns chart values that turn a failed webhook call into an error, merged with `more`. The timeouts are the
+/// Returns chart values that turn a failed webhook call into an error, merged with `overrides`. The timeouts are the
 /// maximum, because these tests do not measure latency.
 pub(crate) fn values(more: &Value) -> Value {
     let strict = json!({ "failurePolicy": "Fail", "timeoutSeconds": 10 });
@@ -88,11 +88,11 @@ pub(crate) async fn set(ns: &Namespace, name: &str, key: &str, value: &str) -> a
 
 /// Waits until every entry of both webhook configurations has exactly this `caBundle`.
 pub(crate) async fn wait_for_bundle(ns: &Namespace, seen: &ObservedCerts, bundle: &[u8]) -> anyhow::Result<()> {
-    ns.eventually("every webhook configuration holds the bundle", SOON, async || {
+    ns.eventually("every webhook entry has the expected caBundle", SOON, async || {
         let bundles = seen.bundles();
-        ensure!(!bundles.is_empty(), "no entry was seen yet");
+        ensure!(!bundles.is_empty(), "no webhook entry was observed yet");
         let others: Vec<_> = bundles.iter().filter(|(_, found)| found != bundle).map(|(entry, _)| entry).collect();
-        ensure!(others.is_empty(), "{others:?} hold something else");
+        ensure!(others.is_empty(), "{others:?} have a different caBundle");
         Ok(())
     })
     .await
@@ -107,7 +107,7 @@ pub(crate) async fn wait_for_leaves_signed_by(
 ) -> anyhow::Result<()> {
     ns.eventually("every replica serves a leaf signed by the CA", PATIENCE, async || {
         for pod in belay.webhook_pods().await? {
-            let chain = seen.leaf_of(&pod.name).with_context(|| format!("{} was not asked yet", pod.name))?;
+            let chain = seen.leaf_of(&pod.name).with_context(|| format!("no handshake with {} yet", pod.name))?;
             verify(&chain, bundle, NAME, clock::now()).with_context(|| pod.name.clone())?;
         }
         Ok(())
@@ -125,8 +125,8 @@ pub(crate) async fn wait_for_served_certificate(
     let certificate = CertificateDer::from_pem_slice(certificate)?;
     ns.eventually("every replica serves the new certificate", PATIENCE, async || {
         for pod in belay.webhook_pods().await? {
-            let chain = seen.leaf_of(&pod.name).with_context(|| format!("{} was not asked yet", pod.name))?;
-            ensure!(chain.first() == Some(&certificate), "{} serves another one", pod.name);
+            let chain = seen.leaf_of(&pod.name).with_context(|| format!("no handshake with {} yet", pod.name))?;
+            ensure!(chain.first() == Some(&certificate), "{} serves a different certificate", pod.name);
         }
         Ok(())
     })
@@ -142,10 +142,10 @@ pub(crate) async fn wait_for_trusted_cas(
     let expected = certificates(authorities.concat().as_bytes())?;
     ns.eventually("every webhook configuration trusts these CAs", PATIENCE, async || {
         let bundles = seen.bundles();
-        ensure!(!bundles.is_empty(), "no entry was seen yet");
+        ensure!(!bundles.is_empty(), "no webhook entry was observed yet");
         for (entry, bundle) in bundles {
             let found = certificates(&bundle)?;
-            ensure!(found == expected, "{entry} trusts others, {} instead of {}", found.len(), expected.len());
+            ensure!(found == expected, "{entry} trusts other CAs: has {}, expected {}", found.len(), expected.len());
         }
         Ok(())
     })
@@ -164,7 +164,7 @@ pub(crate) async fn rolling_restart(ns: &Namespace) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Formats a past time as the Secret stores it.
+/// Returns the time that is `age` in the past, in the format that the CA Secret uses.
 pub(crate) fn ago(time: jiff::SignedDuration) -> String {
     Timestamp::to_string(&(clock::now() - time))
 }

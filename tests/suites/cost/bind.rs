@@ -51,7 +51,7 @@ fn binding_keeps_the_cost_from_the_pod_template() {
             ensure!(crate::busy_support::record(&pod)?.is_empty(), "{} has a record", pod.name);
         }
         let patched = written_pods(ns)?.split_off(before);
-        ensure!(patched.is_empty(), "{patched:?}");
+        ensure!(patched.is_empty(), "Belay patched the pods {patched:?}");
         Ok(())
     });
 }
@@ -67,7 +67,7 @@ fn long_pending_pods_need_no_patch_after_binding() {
             .eventually("all pods wait for a node", SOON, async || {
                 let mut pods = ns.pods("app in (web, spread)").await?;
                 pods.retain(|pod| pod.node.is_empty());
-                ensure!(pods.len() == 12, "{} do", pods.len());
+                ensure!(pods.len() == 12, "{} pods are unscheduled, expected 12", pods.len());
                 Ok(pods)
             })
             .await?;
@@ -195,11 +195,11 @@ impl Binds {
         let changed: Vec<_> = patched.iter().map(|pod| (pod, values.get(pod))).collect();
         let unasked = failed_open(ns).await? - self.unasked;
         ensure!(unasked == 0, "{unasked} pods were bound without a response from Belay, and patched: {changed:?}");
-        ensure!(patched.is_empty(), "{} of {count} pods were patched after their bind: {changed:?}", patched.len());
+        ensure!(patched.is_empty(), "{} of {count} pods were patched after binding: {changed:?}", patched.len());
         let stamped = stamped(belay).await? - self.stamped;
-        ensure!(stamped == count, "{stamped} of {count} pods got their value as they were bound");
+        ensure!(stamped == count, "only {stamped} of {count} pods got their cost at binding");
         for (pod, history) in values {
-            ensure!(matches!(&history[..], [Some(_)]), "{pod} has had {history:?} since its bind");
+            ensure!(matches!(&history[..], [Some(_)]), "expected one cost on {pod} since binding, got {history:?}");
         }
         Ok(())
     }
@@ -211,7 +211,7 @@ async fn failed_open(ns: &Namespace) -> anyhow::Result<u64> {
     let mut sum = 0;
     for line in metrics.lines().filter(|line| line.starts_with(FAILED_OPEN)) {
         sum +=
-            line.rsplit(' ').next().unwrap_or_default().parse::<u64>().with_context(|| format!("no metric: {line}"))?;
+            line.rsplit(' ').next().unwrap_or_default().parse::<u64>().with_context(|| format!("bad metric: {line}"))?;
     }
     Ok(sum)
 }

@@ -29,7 +29,7 @@ fn scale_down_deletes_the_pods_that_explain_predicts() {
             let foretold = PredictedOrder::from_report(&explained(belay, node).await?, workload).await?;
             let before = describe_costs(&ready_pods(workload).await?);
             let gone = shrink(ns, workload, replicas).await?;
-            foretold.ensure_matches(&gone).with_context(|| format!("{replicas} are left of {before:#?}"))?;
+            foretold.ensure_matches(&gone).with_context(|| format!("scaling down to {replicas} from {before:#?}"))?;
         }
         Ok(())
     });
@@ -51,14 +51,14 @@ fn explain_node_shows_group_rank_neighbors_and_blockers() {
         ensure!(rank["before"]["name"] == **first && rank["after"]["name"] == **third, "{report:#}");
         let value =
             ready_pods(&web).await?.iter().find(|pod| pod.node == *second).map(belay_cost).context("no pod")??;
-        ensure!(rank["rank"].as_i64() == value.map(i64::from), "{value:?} is not in {report:#}");
+        ensure!(rank["rank"].as_i64() == value.map(i64::from), "the rank is not the pod's cost {value:?}: {report:#}");
 
         ns.kubectl(["annotate", "node", second, "karpenter.sh/do-not-disrupt=true"]).ok().await?;
         let report = explained(belay, second).await?;
         ensure!(report["group"] == "Protected" && report["rank"].is_null(), "{report:#}");
         ensure!(report["because"].as_str().is_some_and(|why| why.contains("do-not-disrupt")), "{report:#}");
         ns.cordon(third).await?;
-        ns.eventually("a cordoned node is first", SOON, async || {
+        ns.eventually("the cordoned node is ranked first", SOON, async || {
             let report = explained(belay, third).await?;
             ensure!(report["group"] == "Draining" && report["rank"]["place"] == 1, "{report:#}");
             Ok(())
@@ -81,7 +81,7 @@ async fn wait_for_exclusive_pool(ns: &Namespace, own: &[String]) -> anyhow::Resu
         let of_pool = ListParams::default().labels(&format!("{}={}", POOL.0, POOL.1));
         let names = nodes.list(&of_pool).await?.items.into_iter().filter_map(|node| node.metadata.name);
         let others: Vec<_> = names.filter(|name| !own.contains(name)).collect();
-        ensure!(others.is_empty(), "{others:?} are there");
+        ensure!(others.is_empty(), "the nodes {others:?} still exist");
         Ok(())
     })
     .await
@@ -90,7 +90,7 @@ async fn wait_for_exclusive_pool(ns: &Namespace, own: &[String]) -> anyhow::Resu
 /// Runs `belay explain node NODE -o json`.
 async fn explained(belay: &Belay, node: &str) -> anyhow::Result<Value> {
     let text = belay.run(["explain", "node", node, "-o", "json"]).await?.ok().await?;
-    serde_json::from_str(&text).with_context(|| format!("no JSON: {text}"))
+    serde_json::from_str(&text).with_context(|| format!("the output is not JSON: {text}"))
 }
 
 /// The predicted deletion order of a workload's pods, in batches. Kubernetes does not define the order within a
@@ -125,7 +125,7 @@ impl PredictedOrder {
             let count = gone.len();
             gone.retain(|pod| !batch.iter().any(|foretold| foretold == pod));
             let went = count - gone.len();
-            ensure!(gone.is_empty() || went == batch.len(), "{gone:?} were deleted before {batch:?}, of {:?}", self.0);
+            ensure!(gone.is_empty() || went == batch.len(), "{gone:?} were deleted before {batch:?} in {:?}", self.0);
             if gone.is_empty() {
                 return Ok(());
             }

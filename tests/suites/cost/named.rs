@@ -22,7 +22,7 @@ async fn wait_for_no_costs(ns: &Namespace, belay: &Belay, agents: &Workload) -> 
     after_passes(ns, belay, 2).await?;
     ns.eventually("no pod has a cost", SOON, async || {
         for pod in ready_pods(agents).await? {
-            ensure!(belay_cost(&pod)?.is_none(), "{} does", pod.name);
+            ensure!(belay_cost(&pod)?.is_none(), "{} still has a cost", pod.name);
         }
         Ok(())
     })
@@ -37,7 +37,7 @@ fn negative_cost_selects_a_pod_when_deployment_opts_out() {
             ns.web("agents").replicas(4).grace(1).annotation("belay.dev/deletion-cost", "Off").create().await?;
         agents.available(SOON).await?;
         wait_for_no_costs(ns, belay, &agents).await?;
-        // The ReplicaSet keeps its copy of the annotation.
+        // Remove the opt-out from the Deployment. The ReplicaSet keeps its copy of the annotation, which Belay must ignore.
         ns.kubectl(["annotate", "deployment/agents", "belay.dev/deletion-cost-"]).ok().await?;
         order(ns, belay, &agents).await?;
         ns.kubectl(["annotate", "deployment/agents", "belay.dev/deletion-cost=Off"]).ok().await?;

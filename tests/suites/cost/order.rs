@@ -21,13 +21,13 @@ fn scaling_empties_nodes_in_order_without_writes() {
         let nodes = order(ns, belay, &web).await?;
         let before = written_pods(ns)?.len();
         shrink(ns, &web, 6).await?;
-        ensure!(placement(&web, &nodes).await? == [0, 3, 3], "9 to 6: {:?}", placement(&web, &nodes).await?);
+        ensure!(placement(&web, &nodes).await? == [0, 3, 3], "scaled 9 to 6: {:?}", placement(&web, &nodes).await?);
         resize(ns, &web, 7).await?;
         ranked_in_order(ns, &web, &nodes.iter().collect::<Vec<_>>()).await?;
         shrink(ns, &web, 5).await?;
-        ensure!(placement(&web, &nodes).await? == [0, 2, 3], "7 to 5: {:?}", placement(&web, &nodes).await?);
+        ensure!(placement(&web, &nodes).await? == [0, 2, 3], "scaled 7 to 5: {:?}", placement(&web, &nodes).await?);
         let written = written_pods(ns)?.split_off(before);
-        ensure!(written.is_empty(), "these were written although the order stayed: {written:?}");
+        ensure!(written.is_empty(), "pods were patched although the node order did not change: {written:?}");
         Ok(())
     });
 }
@@ -35,7 +35,7 @@ fn scaling_empties_nodes_in_order_without_writes() {
 #[test]
 fn cordoned_node_empties_first_and_fullest_node_last() {
     cost_test("cordoned", async |ns: &Namespace, belay: &Belay| {
-        // The first node by name is the fullest. Every node fits three pods, and this one also has seven pinned pods.
+        // The first node by name is the fullest. Every node fits three `web` pods, and this one also has seven pinned pods.
         let full = nodes(ns, 1, 10).await?.swap_remove(0);
         nodes(ns, 2, 3).await?;
         only_on(ns.web("heavy").replicas(7).grace(1), &full).create().await?.available(SOON).await?;
@@ -43,7 +43,7 @@ fn cordoned_node_empties_first_and_fullest_node_last() {
         web.available(SOON).await?;
         let nodes = order(ns, belay, &web).await?;
         let [first, second, last] = &nodes[..] else { bail!("{nodes:?}") };
-        ensure!(*last == full, "the fullest is {full}, and the order {nodes:?}");
+        ensure!(*last == full, "the fullest node {full} is not last in {nodes:?}");
         ns.cordon(second).await?;
         ranked_in_order(ns, &web, &[second, first, last]).await?;
         shrink(ns, &web, 6).await?;
@@ -94,19 +94,19 @@ fn replication_controller_empties_nodes_like_a_replica_set() {
         let values = async |count: usize| {
             let mut pods = ns.pods("app=old").await?;
             pods.retain(|pod| pod.ready && !pod.terminating);
-            ensure!(pods.len() == count, "{} are ready", pods.len());
+            ensure!(pods.len() == count, "{} pods are ready", pods.len());
             by_node(&pods)
         };
-        ns.eventually("its pods have costs", SOON, async || values(4).await).await?;
+        ns.eventually("the ReplicationController's pods have costs", SOON, async || values(4).await).await?;
         ns.cordon(&nodes[1]).await?;
-        ns.eventually("the cordoned node is first", SOON, async || {
+        ns.eventually("the cordoned node is ranked first", SOON, async || {
             let values = values(4).await?;
             ensure!(values[&nodes[1]] < values[&nodes[0]], "{values:?}");
             Ok(())
         })
         .await?;
         ns.kubectl(["scale", "replicationcontroller/old", "--replicas=2"]).ok().await?;
-        let left = ns.eventually("two are left", SOON, async || values(2).await).await?;
+        let left = ns.eventually("two pods remain", SOON, async || values(2).await).await?;
         ensure!(left.keys().eq(&nodes[..1]), "{left:?}");
         Ok(())
     });
@@ -130,7 +130,7 @@ fn costs_and_explain_agree_on_whether_a_bare_pod_blocks_removal() {
             let said =
                 [pod["mustStay"].is_string(), pod["removers"][0]["verdict"] == "Stays", node["group"] == "Protected"];
             ensure!(said == [stays; 3], "{hint:?}: {said:?}");
-            ns.eventually("the values say the same", SOON, async || {
+            ns.eventually("the deletion costs agree with belay explain", SOON, async || {
                 ensure!(by_node(&ready_pods(&web).await?).is_err() == stays, "{hint:?}");
                 Ok(())
             })

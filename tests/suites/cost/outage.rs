@@ -19,7 +19,7 @@ fn pods_bound_without_a_webhook_get_one_patch_each() {
         let mut patched = written_pods(ns)?;
         patched.sort();
         let pods: Vec<_> = ready_pods(&web).await?.into_iter().map(|pod| pod.name).collect();
-        ensure!(patched == pods, "these were written: {patched:?}, and not each of these once: {pods:?}");
+        ensure!(patched == pods, "expected one patch for each of {pods:?}, got {patched:?}");
         belay.scale(ns, "webhook", 2, PATIENCE).await?;
         wait_until_running(ns, belay).await?;
         // New pods need no patch again. Scaling down first frees capacity for one.
@@ -42,7 +42,7 @@ fn restarted_controllers_write_nothing() {
         for pod in belay.controller_pods().await? {
             belay.kill(&pod)?;
         }
-        ns.eventually("the controllers are back", PATIENCE, async || {
+        ns.eventually("the controllers have restarted", PATIENCE, async || {
             for pod in belay.controller_pods().await? {
                 let containers = pod.pod.status.as_ref().and_then(|status| status.container_statuses.clone());
                 let container = containers.into_iter().flatten().next().context("no container")?;

@@ -36,9 +36,9 @@ fn only_user_costs_survive_disabling_and_uninstalling() {
         let quiet = written_pods(ns)?.len();
         let grown = resize(ns, &scene.plain, 7).await?;
         for pod in ready_pods(&scene.plain).await?.iter().filter(|pod| grown.contains(&pod.uid)) {
-            ensure!(record(pod)?.is_empty(), "{} has a record while Belay is off", pod.name);
+            ensure!(record(pod)?.is_empty(), "{} has a record while costs are disabled", pod.name);
         }
-        ensure!(written_pods(ns)?.len() == quiet, "written while it is off: {:?}", written_pods(ns)?.split_off(quiet));
+        ensure!(written_pods(ns)?.len() == quiet, "patched while disabled: {:?}", written_pods(ns)?.split_off(quiet));
 
         belay.upgrade(on()).await?;
         wait_until_running(ns, belay).await?;
@@ -130,7 +130,7 @@ impl Scene {
         for (workload, value) in [(&self.spread, "50"), (&self.plain, "9")] {
             let pods = ready_pods(workload).await?.into_iter();
             let mut open = pods.filter(|pod| !self.theirs.contains_key(&pod.name) && !edited.contains(&pod.node));
-            let pod = open.next().context("no pod is left")?;
+            let pod = open.next().context("no pod without a user cost is on an unused node")?;
             edited.insert(pod.node);
             annotate(ns, &pod.name, Some(value)).await?;
             self.theirs.insert(pod.name.clone(), value.to_owned());
@@ -142,7 +142,7 @@ impl Scene {
         for time in 1..=2 {
             annotate(ns, &pod, None).await?;
             ns.eventually("a removed cost is restored", SOON, async || {
-                ensure!(belay_cost(&ns.pod_info(&pod).await?)?.is_some(), "not yet, the {time}. time");
+                ensure!(belay_cost(&ns.pod_info(&pod).await?)?.is_some(), "not restored after removal {time}");
                 Ok(())
             })
             .await?;
@@ -157,7 +157,7 @@ impl Scene {
         self.conflicts.push(pod);
         self.conflicts(ns).await?;
         let counted = counted(belay, "belay_deletion_cost_conflicts_total", "").await?;
-        ensure!(counted == 3, "{counted} conflicts are counted");
+        ensure!(counted == 3, "the metric reports {counted} conflicts, expected 3");
         Ok(())
     }
 
@@ -181,9 +181,9 @@ impl Scene {
         let values = self.ranks().await?;
         let last = self.nodes.iter().max_by_key(|node| values.get(*node)).context("no nodes")?;
         ns.cordon(last).await?;
-        ns.eventually("a cordoned node goes first", SOON, async || {
+        ns.eventually("the cordoned node is ranked first", SOON, async || {
             let values = self.ranks().await?;
-            ensure!(values.values().min() == values.get(last), "{last} does not, by {values:?}");
+            ensure!(values.values().min() == values.get(last), "{last} does not have the lowest rank in {values:?}");
             Ok(())
         })
         .await?;
@@ -193,14 +193,14 @@ impl Scene {
         ns.kubectl(["annotate", "node", last, &format!("{key}=true")]).ok().await?;
         ns.eventually("a protected node has no rank", SOON, async || {
             for pod in ready_pods(&self.plain).await?.iter().filter(|pod| pod.node == *last) {
-                ensure!(self.theirs.contains_key(&pod.name) || belay_cost(pod)?.is_none(), "{} has one", pod.name);
+                ensure!(self.theirs.contains_key(&pod.name) || belay_cost(pod)?.is_none(), "{} has a cost", pod.name);
             }
             Ok(())
         })
         .await?;
         self.ensure_user_costs(ns).await?;
         ns.kubectl(["annotate", "node", last, &format!("{key}-")]).ok().await?;
-        ns.eventually("it has a rank again", SOON, async || {
+        ns.eventually("the unprotected node has a rank again", SOON, async || {
             let values = self.ranks().await?;
             ensure!(values.contains_key(last), "{values:?}");
             Ok(())
@@ -223,7 +223,7 @@ impl Scene {
         for pod in ns.pods("").await? {
             let mut all = metadata(&pod);
             for (key, value) in record(&pod)? {
-                ensure!(value.is_none() || all.get(&key) == value.as_ref(), "{}: {key}", pod.name);
+                ensure!(value.is_none() || all.get(&key) == value.as_ref(), "{}: stale record of {key}", pod.name);
                 removed += usize::from(all.remove(&key).is_some());
             }
             all.remove(RECORD);
@@ -238,7 +238,7 @@ impl Scene {
 async fn ensure_metadata(ns: &Namespace, expected: &BTreeMap<String, Metadata>) -> anyhow::Result<()> {
     for pod in ns.pods("").await? {
         let all = metadata(&pod);
-        let Some(expected) = expected.get(&pod.name) else { bail!("{} is new", pod.name) };
+        let Some(expected) = expected.get(&pod.name) else { bail!("unexpected pod {}", pod.name) };
         ensure!(all == *expected, "{} is left with {all:#?}, not {expected:#?}", pod.name);
     }
     Ok(())

@@ -35,14 +35,14 @@ fn hundred_nodes_cause_writes_only_on_changed_nodes() {
         for number in 1..=WORKLOADS {
             all(number).available(PATIENCE * 2).await?;
         }
-        ensure!(written_pods(ns)?.is_empty(), "written while it is off: {:?}", written_pods(ns)?);
+        ensure!(written_pods(ns)?.is_empty(), "patched while costs are disabled: {:?}", written_pods(ns)?);
 
         belay.upgrade(on()).await?;
         wait_until_running(ns, belay).await?;
         // Listing this many pods is slow, so wait for the metric before the first list.
-        ns.eventually("the first values are written", PATIENCE, async || {
+        ns.eventually("the initial costs are written", PATIENCE, async || {
             let written = counted(belay, "belay_deletion_cost_writes_total", "result=\"Ok\"").await?;
-            ensure!(written >= (RANKED * PODS_PER_NODE) as u64, "{written} are");
+            ensure!(written >= (RANKED * PODS_PER_NODE) as u64, "only {written} costs are written");
             Ok(())
         })
         .await?;
@@ -50,12 +50,12 @@ fn hundred_nodes_cause_writes_only_on_changed_nodes() {
         after_passes(ns, belay, 2).await?;
         let first = written_pods(ns)?;
         let (writes, pods, expected) = (first.len(), as_set(&first).len(), RANKED * PODS_PER_NODE);
-        ensure!(writes == expected && pods == expected, "{writes} writes on {pods} pods to give {expected} a value");
+        ensure!(writes == expected && pods == expected, "{writes} writes on {pods} pods, expected {expected} of each");
 
         let quiet = all_writes(ns)?.len();
         after_passes(ns, belay, 5).await?;
         let since = all_writes(ns)?.split_off(quiet);
-        ensure!(since.is_empty(), "five passes at rest wrote {since:#?}");
+        ensure!(since.is_empty(), "five passes over an unchanged cluster wrote {since:#?}");
 
         // Protect a node in the middle of the order.
         let mut order: Vec<(&i32, &String)> = ranks.iter().map(|(node, rank)| (rank, node)).collect();
@@ -67,12 +67,12 @@ fn hundred_nodes_cause_writes_only_on_changed_nodes() {
         let mut expected = ranks.clone();
         expected.remove(protected);
         let left = ranked(ns, RANKED - 1).await?;
-        ensure!(left == expected, "the ranks of others changed: {left:?}, not {expected:?}");
+        ensure!(left == expected, "the ranks of other nodes changed: {left:?}, expected {expected:?}");
         after_passes(ns, belay, 2).await?;
         let since: Vec<String> = written_pods(ns)?.split_off(before);
         ensure!(
             as_set(&since) == own && since.len() == own.len(),
-            "{} writes, not {}: {since:?}",
+            "{} writes, expected {}: {since:?}",
             since.len(),
             own.len()
         );
@@ -112,7 +112,7 @@ fn idle(web: Web<'_>) -> Web<'_> {
 /// Waits until `count` nodes are ranked, and returns the ranks by node. All pods on a ranked node must have its
 /// rank, and pods on other nodes must have no cost.
 async fn ranked(ns: &Namespace, count: usize) -> anyhow::Result<BTreeMap<String, i32>> {
-    ns.eventually(&format!("the pods of {count} nodes carry their ranks"), PATIENCE, async || {
+    ns.eventually(&format!("the pods on {count} nodes have their node's rank"), PATIENCE, async || {
         let pods = ns.pods("").await?;
         let mut of_node: BTreeMap<&String, Vec<&PodInfo>> = BTreeMap::new();
         for pod in &pods {
@@ -121,11 +121,11 @@ async fn ranked(ns: &Namespace, count: usize) -> anyhow::Result<BTreeMap<String,
         let mut ranks = BTreeMap::new();
         for (node, pods) in of_node {
             let values = pods.iter().map(|pod| belay_cost(pod)).collect::<anyhow::Result<Vec<_>>>()?;
-            ensure!(values.iter().all(|value| *value == values[0]), "{node} has {values:?}");
+            ensure!(values.iter().all(|value| *value == values[0]), "the pods on {node} differ: {values:?}");
             ranks.extend(values[0].map(|value| (node.clone(), value)));
         }
         ensure!(ranks.len() == count, "{} nodes have ranks", ranks.len());
-        ensure!(ranks.values().collect::<BTreeSet<_>>().len() == count, "some share a rank: {ranks:?}");
+        ensure!(ranks.values().collect::<BTreeSet<_>>().len() == count, "some nodes share a rank: {ranks:?}");
         Ok(ranks)
     })
     .await

@@ -128,12 +128,12 @@ pub(crate) async fn after_passes(ns: &Namespace, belay: &Belay, count: u64) -> a
     let pod = ns.pods("").await?.into_iter().find(|pod| !pod.node.is_empty()).context("this test has no pods")?;
     let before = passes(belay).await?;
     let mut turn = 0;
-    ns.eventually(&format!("Belay makes {count} passes"), PATIENCE, async || {
+    ns.eventually(&format!("Belay completes {count} ranking passes"), PATIENCE, async || {
         turn += 1;
         let seen = json!({ "metadata": { "annotations": { "example.com/seen": format!("{before}-{turn}") } } });
         nodes.patch(&pod.node, &PatchParams::default(), &Patch::Merge(seen)).await?;
         let made = passes(belay).await?.saturating_sub(before);
-        ensure!(made >= count, "it has made {made}");
+        ensure!(made >= count, "only {made} passes so far");
         Ok(())
     })
     .await
@@ -153,7 +153,7 @@ pub(crate) async fn wait_until_settled_for(ns: &Namespace, belay: &Belay, settle
     let settled = 2 * settle.as_secs() as i64 + 1;
     ns.eventually("all pods have settled", PATIENCE, async || {
         let age = clock::now().duration_since(youngest);
-        ensure!(age.as_secs() >= settled, "the youngest is {age:#} old");
+        ensure!(age.as_secs() >= settled, "the youngest pod is only {age:#} old");
         Ok(())
     })
     .await?;

@@ -36,11 +36,11 @@ fn other_writer_pauses_a_replica_set_with_backoff() {
             let since = overwrite_until_paused(ns, belay, rewritten, ("ReplicaSet", &set), turn).await?;
             wait_for_no_costs(ns, others).await?;
             for bystander in &bystanders {
-                ensure!(all_have_belay_cost(bystander).await?, "{} has lost its values", bystander.name());
+                ensure!(all_have_belay_cost(bystander).await?, "{} has lost its costs", bystander.name());
             }
             wait_for_resume(ns, belay, "ReplicaSet", &set, turn).await?;
             let (away, least) = (since.elapsed(), STAND_DOWN * turn);
-            ensure!(away >= least, "it came back after {away:?}, not {least:?}");
+            ensure!(away >= least, "Belay resumed after {away:?}, expected at least {least:?}");
             ensure_costs_after_resume(ns, others, rewritten).await?;
         }
         Ok(())
@@ -62,7 +62,7 @@ fn other_writer_pauses_a_node_until_it_stops() {
         }
         ns.eventually("all pods have costs", PATIENCE, async || {
             for workload in &workloads {
-                ensure!(all_have_belay_cost(workload).await?, "those of {} do not", workload.name());
+                ensure!(all_have_belay_cost(workload).await?, "some pods of {} have no cost", workload.name());
             }
             Ok(())
         })
@@ -76,7 +76,7 @@ fn other_writer_pauses_a_node_until_it_stops() {
         overwrite_until_paused(ns, belay, rewritten, ("Node", &nodes[0]), 1).await?;
         wait_for_no_costs(ns, left).await?;
         for workload in [elsewhere, also_elsewhere] {
-            ensure!(all_have_belay_cost(workload).await?, "{} has lost its values", workload.name());
+            ensure!(all_have_belay_cost(workload).await?, "{} has lost its costs", workload.name());
         }
         wait_for_resume(ns, belay, "Node", &nodes[0], 1).await?;
         ensure_costs_after_resume(ns, left, rewritten).await
@@ -117,7 +117,7 @@ async fn overwrite_until_paused(
             }
         }
         let standing = paused_count(belay, kind).await?;
-        ensure!(standing == 1, "the metric says {standing}");
+        ensure!(standing == 1, "belay_deletion_cost_stood_down is {standing}");
         ensure_event_count(ns, "DeletionCostStoodDown", object, times).await
     })
     .await?;
@@ -127,7 +127,7 @@ async fn overwrite_until_paused(
 async fn wait_for_resume(ns: &Namespace, belay: &Belay, kind: &str, object: &str, times: u32) -> anyhow::Result<()> {
     ns.eventually(&format!("Belay resumes for the {kind} {object}"), SOON, async || {
         let standing = paused_count(belay, kind).await?;
-        ensure!(standing == 0, "the metric says {standing}");
+        ensure!(standing == 0, "belay_deletion_cost_stood_down is {standing}");
         ensure_event_count(ns, "DeletionCostResumed", object, times).await
     })
     .await

@@ -25,7 +25,7 @@ pub(crate) fn belay_cost(pod: &PodInfo) -> anyhow::Result<Option<i32>> {
             ensure!((-BOUND..0).contains(&number) && number.to_string() == value, "{} has cost {value:?}", pod.name);
             Ok(Some(number))
         }
-        (value, recorded) => bail!("{} has cost {value:?}, and recorded is {recorded:?}", pod.name),
+        (value, recorded) => bail!("{} has cost {value:?}, but Belay's record has {recorded:?}", pod.name),
     }
 }
 
@@ -76,7 +76,7 @@ pub(crate) fn by_node(pods: &[PodInfo]) -> anyhow::Result<BTreeMap<String, i32>>
 /// Waits until a workload's pods have settled and have their nodes' ranks. Returns the nodes in emptying order.
 pub(crate) async fn order(ns: &Namespace, belay: &Belay, workload: &Workload) -> anyhow::Result<Vec<String>> {
     wait_until_settled(ns, belay).await?;
-    ns.eventually(&format!("{} follows the ranks of its nodes", workload.name()), PATIENCE, async || {
+    ns.eventually(&format!("the costs of {} match its nodes' ranks", workload.name()), PATIENCE, async || {
         let values = by_node(&ready_pods(workload).await?)?;
         let mut order: Vec<(i32, String)> = values.into_iter().map(|(node, value)| (value, node)).collect();
         order.sort_unstable();
@@ -91,7 +91,7 @@ pub(crate) async fn ranked_in_order(ns: &Namespace, workload: &Workload, nodes: 
     ns.eventually(&format!("{} has ascending costs on {nodes:?}", workload.name()), PATIENCE, async || {
         let values = by_node(&ready_pods(workload).await?)?;
         let row: Option<Vec<i32>> = nodes.iter().map(|node| values.get(*node).copied()).collect();
-        let row = row.with_context(|| format!("not all of them have pods: {values:?}"))?;
+        let row = row.with_context(|| format!("some of the nodes have no pod: {values:?}"))?;
         ensure!(row.is_sorted_by(|one, next| one < next), "the ranks are {values:?}");
         Ok(())
     })
@@ -107,7 +107,7 @@ pub(crate) async fn shrink(ns: &Namespace, workload: &Workload, replicas: i32) -
     let highest = gone.iter().map(cost).max();
     if let Some(highest) = highest {
         let lower: Vec<_> = stayed.iter().filter(|pod| cost(pod) < highest).map(|pod| (&pod.name, cost(pod))).collect();
-        ensure!(lower.is_empty(), "a pod with {highest} was deleted, but these remain: {lower:?}");
+        ensure!(lower.is_empty(), "a pod with cost {highest} was deleted, but lower costs remain: {lower:?}");
     }
     Ok(gone)
 }

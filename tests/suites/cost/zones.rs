@@ -51,7 +51,7 @@ fn zone_skew_holds_at_every_step_down_to_one_pod() {
                 let before = describe_costs(&ready_pods(workload).await?);
                 shrink(ns, workload, replicas).await?;
                 let pods = ready_pods(workload).await?;
-                zones.ensure_balanced(&pods).with_context(|| format!("{replicas} are left of {before:#?}"))?;
+                zones.ensure_balanced(&pods).with_context(|| format!("scaling down to {replicas} from {before:#?}"))?;
             }
         }
         Ok(())
@@ -72,7 +72,7 @@ fn zone_skew_holds_across_large_scale_downs_and_ups() {
             shrink(ns, &web, down).await?;
             zones
                 .ensure_balanced(&ready_pods(&web).await?)
-                .with_context(|| format!("{down} are left of {before:#?}"))?;
+                .with_context(|| format!("scaling down to {down} from {before:#?}"))?;
             resize(ns, &web, up).await?;
         }
         Ok(())
@@ -104,7 +104,7 @@ impl Zones {
 
     /// Waits until every pod has a cost, and the costs in each zone follow the node ranks.
     async fn wait_for_costs(&self, ns: &Namespace, workload: &Workload) -> anyhow::Result<()> {
-        ns.eventually(&format!("the zones of {} empty node by node", workload.name()), PATIENCE, async || {
+        ns.eventually(&format!("the costs of {} follow the ranks in each zone", workload.name()), PATIENCE, async || {
             let pods = ready_pods(workload).await?;
             let mut of_zone: BTreeMap<usize, Vec<(i32, i32)>> = BTreeMap::new();
             for pod in &pods {
@@ -113,7 +113,7 @@ impl Zones {
             }
             for (zone, values) in &mut of_zone {
                 values.sort_unstable();
-                ensure!(values.is_sorted_by_key(|(_, rank)| *rank), "zone {zone} goes in the order {values:?}");
+                ensure!(values.is_sorted_by_key(|(_, rank)| *rank), "zone {zone} is not in rank order: {values:?}");
             }
             Ok(())
         })

@@ -38,7 +38,7 @@ fn hints_follow_jobs_from_either_listener_with_one_write_per_job() {
         for runner in jobs.keys() {
             ensure_hints(&ns.pod_info(runner).await?, IDLE, &[])?;
         }
-        ensure!(written_pods(ns)?.is_empty(), "written to idle runners: {:?}", written_pods(ns)?);
+        ensure!(written_pods(ns)?.is_empty(), "Belay patched idle runners: {:?}", written_pods(ns)?);
         for (runner, listener) in &jobs {
             if let Some(listener) = listener {
                 arc.assign(runner, *listener).await?;
@@ -50,7 +50,7 @@ fn hints_follow_jobs_from_either_listener_with_one_write_per_job() {
         let mut written = written_pods(ns)?;
         written.sort();
         let busy: Vec<_> = jobs.iter().filter(|(_, job)| job.is_some()).map(|(runner, _)| runner.clone()).collect();
-        ensure!(written == busy, "written {written:?}, busy {busy:?}");
+        ensure!(written == busy, "Belay patched {written:?}, but the busy runners are {busy:?}");
 
         for runner in &busy {
             arc.complete(runner).await?;
@@ -95,7 +95,7 @@ fn unrelated_changes_cause_no_writes_to_an_idle_runner() {
         wait_for_hints(ns, "pauses", IDLE, &[]).await?;
         let mut written = written_pods(ns)?;
         written.sort();
-        ensure!(written == [marker.as_str(), "pauses"], "written {written:?}");
+        ensure!(written == [marker.as_str(), "pauses"], "Belay patched {written:?}");
         Ok(())
     });
 }
@@ -113,7 +113,7 @@ fn job_of_an_earlier_pod_with_the_same_name_is_ignored() {
         wait_for_hints(ns, name, WORKING, &[]).await?;
         // Write and creation timestamps have one-second precision, so they must differ to be ordered.
         let reported = clock::time();
-        ns.eventually("the next second", SOON, async || {
+        ns.eventually("the clock reaches the next second", SOON, async || {
             ensure!(clock::time() > reported);
             Ok(())
         })
@@ -168,7 +168,7 @@ fn runner_without_an_owner_is_treated_as_busy() {
         let metadata = json!({ "name": "orphan", "labels": { "actions-ephemeral-runner": "True" } });
         ensure_hints(&ns.pod(json!({ "metadata": metadata })).await?, IDLE, &[])?;
         ns.ready("orphan", SOON).await?;
-        // The owner may not have been observed yet.
+        // At first, Belay treats the pod as starting, because its cache may not have the owner yet.
         ensure_held(ns, "orphan", "PodStarting").await?;
         wait_for_hints(ns, "orphan", WORKING, &[]).await?;
         ensure_held(ns, "orphan", "PodStateUnknown").await?;
@@ -203,7 +203,7 @@ fn kind_installed_after_belay_is_found_within_a_minute() {
         });
         ns.pod(json!({ "metadata": { "name": "late", "labels": { RULE: "late" }, "ownerReferences": [owner] } }))
             .await?;
-        ns.eventually("the kind is found", WITHIN, async || {
+        ns.eventually("Belay discovers the Worker kind", WITHIN, async || {
             ensure_hints(&ns.pod_info("late").await?, WORKING, &[])?;
             // The reason must not be a missing owner.
             let refusal = try_evict(ns, "late").await?.context("the eviction was allowed")?;

@@ -29,7 +29,7 @@ fn drain_evicts_idle_runner_and_waits_for_busy_runner() {
     test_with_belay("drain", async |ns: &Namespace| {
         let arc = ArcSimulator::start(ns).await?;
         let (idle, busy) = idle_and_busy(ns, &arc, &governed_by("allow")).await?;
-        ensure!(idle.node == busy.node, "they are on two nodes");
+        ensure!(idle.node == busy.node, "the runners are on different nodes");
         let drain = ns.drain(&busy.node, &["--timeout=180s"]).await?;
         drain.line(&format!("belay: holding {}: the pod is busy", busy.name), SOON).await?;
         drain.line(&format!("pod/{} evicted", idle.name), SOON).await?;
@@ -43,7 +43,7 @@ fn drain_evicts_idle_runner_and_waits_for_busy_runner() {
         ensure!(exit.success(), "{exit}");
         let text = exit.text();
         ensure!(text.contains("at the latest") && text.contains("rule arc-allow, states["), "{exit}");
-        ensure!(!text.contains(&format!("holding {}", idle.name)), "the idle one was held: {exit}");
+        ensure!(!text.contains(&format!("holding {}", idle.name)), "the idle runner was held: {exit}");
         ensure!(arc.lost().is_empty(), "{:?}", arc.lost());
         let hold = hold_in_phase(ns, &busy, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "JobEnded", "{hold}");
@@ -64,8 +64,8 @@ fn drain_retires_an_idle_runner_by_deleting_its_owner() {
         let drain = ns.drain(&idle.node, &["--timeout=180s"]).await?;
         drain.line(&format!("belay: holding {}: waiting for the deletion of the pod's owner", idle.name), SOON).await?;
         ns.eventually("the idle runner and its owner are gone", SOON, async || {
-            ensure!(arc.runner(&idle.name).await?.is_none(), "its owner is there");
-            ensure!(ns.api::<Pod>().get_opt(&idle.name).await?.is_none(), "it is there");
+            ensure!(arc.runner(&idle.name).await?.is_none(), "the EphemeralRunner still exists");
+            ensure!(ns.api::<Pod>().get_opt(&idle.name).await?.is_none(), "the pod still exists");
             Ok(())
         })
         .await?;
@@ -101,8 +101,8 @@ fn job_that_starts_just_before_the_eviction_is_not_lost() {
         let drain = ns.drain(&runner.node, &["--timeout=180s"]).await?;
         drain.line(&format!("belay: holding {name}"), SOON).await?;
         ns.eventually("the owner is being deleted", SOON, async || {
-            let owner = arc.runner(name).await?.context("the owner is gone, and the job with it")?;
-            ensure!(owner.metadata.deletion_timestamp.is_some(), "not yet");
+            let owner = arc.runner(name).await?.context("the owner was removed, so the job was lost")?;
+            ensure!(owner.metadata.deletion_timestamp.is_some(), "the owner has no deletionTimestamp");
             Ok(())
         })
         .await?;
@@ -110,7 +110,7 @@ fn job_that_starts_just_before_the_eviction_is_not_lost() {
         let asked = drain.lines().iter().filter(|line| line.text.contains("belay: holding")).count();
         ns.eventually("the drain retries twice", SOON, async || {
             let now = drain.lines().iter().filter(|line| line.text.contains("belay: holding")).count();
-            ensure!(now >= asked + 2, "{now}");
+            ensure!(now >= asked + 2, "only {now} denials so far");
             Ok(())
         })
         .await?;
@@ -150,7 +150,7 @@ fn live_read_sees_a_job_reported_just_before_the_eviction() {
 fn no_job_is_lost_while_a_node_is_drained_and_jobs_are_assigned() {
     /// The job duration. It spans several kubectl retries, which are 5 s apart.
     const JOB: Duration = Duration::from_secs(8);
-    /// How long the listener takes to report it.
+    /// How long the listener takes to report a job.
     const LATE: Duration = Duration::from_millis(700);
     /// The interval between job starts, which spreads them over the first seconds of the drain.
     const EVERY: Duration = Duration::from_millis(150);
@@ -183,7 +183,7 @@ fn no_job_is_lost_while_a_node_is_drained_and_jobs_are_assigned() {
         // A drain waits only for pods. A runner's finalizer is removed after its pod is gone.
         ns.eventually("no runner is left", SOON, async || {
             let left = arc.api().list(&kube::api::ListParams::default()).await?.items;
-            ensure!(left.is_empty(), "{} are", left.len());
+            ensure!(left.is_empty(), "{} runners remain", left.len());
             Ok(())
         })
         .await
@@ -234,7 +234,7 @@ fn done_or_overdue_pod_is_evicted() {
         ns.nodes(1).await?;
         worker(ns, "done", "patient", "ending").await?;
         ns.ready("done", SOON).await?;
-        ensure!(evict(ns, "done").await?.is_none(), "the done one is held");
+        ensure!(evict(ns, "done").await?.is_none(), "the eviction of the Done pod was denied");
         // Create this pod late, because its short maxBusy starts at its creation.
         worker(ns, "hung", "soon-too-long", "working").await?;
         let hung = ns.ready("hung", SOON).await?;
@@ -243,7 +243,7 @@ fn done_or_overdue_pod_is_evicted() {
         let hold = hold_in_phase(ns, &hung, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "Expired", "{hold}");
         let passed = try_evict(ns, "hung").await;
-        ensure!(!matches!(passed, Ok(Some(_))), "held again: {passed:?}");
+        ensure!(!matches!(passed, Ok(Some(_))), "the eviction was denied again: {passed:?}");
         Ok(())
     });
 }

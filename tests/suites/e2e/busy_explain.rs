@@ -91,7 +91,7 @@ fn explain_attributes_a_changed_hint_to_another_client() {
         // Cluster Autoscaler reads the value regardless of who set it. Belay still holds the eviction.
         ensure_prediction(&report, "Cluster Autoscaler", "Waits", "safe-to-evict")?;
         let text = explain_text(ns, "worker").await?;
-        let line = text.lines().find(|line| line.contains(SAFE)).context("no such line")?;
+        let line = text.lines().find(|line| line.contains(SAFE)).context("the output has no safe-to-evict line")?;
         ensure!(line.ends_with("Other"), "{line}");
         set_activity(ns, "worker", "ending").await?;
         Ok(())
@@ -119,7 +119,7 @@ fn explain_handles_unselected_and_missing_pods() {
 async fn explained(ns: &Namespace, pod: &str) -> anyhow::Result<Value> {
     let tool = ns.cluster().belay().await?;
     let text = tool.run(["explain", "pod", &format!("{}/{pod}", ns.name()), "-o", "json"]).await?.ok().await?;
-    serde_json::from_str(&text).with_context(|| format!("no JSON: {text}"))
+    serde_json::from_str(&text).with_context(|| format!("the output is not JSON: {text}"))
 }
 
 /// Runs `belay explain pod POD -n NS`.

@@ -42,7 +42,7 @@ fn each_state_sets_exact_hints_with_one_write_per_change() {
         ];
         for (count, (doing, expected)) in (1..).zip(table) {
             set_activity(ns, "worker", doing).await?;
-            wait_for_hints(ns, "worker", expected, &[]).await.with_context(|| format!("{count}: it is {doing}"))?;
+            wait_for_hints(ns, "worker", expected, &[]).await.with_context(|| format!("step {count}: {doing}"))?;
             // A write can be read before it is in the audit log.
             ns.eventually("the write is logged", SOON, async || {
                 let writes = written_pods(ns)?.len();
@@ -103,17 +103,17 @@ fn on_completion_is_set_only_after_a_minute_of_false() {
         ns.nodes(1).await?;
         let pod = worker(ns, "worker", "on-completion", "working").await?;
         ensure_hints(&pod, WORKING, &[])?;
-        let since: Timestamp = mark(&pod, SINCE).context("no time")?.parse()?;
+        let since: Timestamp = mark(&pod, SINCE).context("the pod has no busy-since annotation")?.parse()?;
         let due = since + SignedDuration::from_secs(60);
         let mut later = WORKING.to_vec();
         later.iter_mut().filter(|(key, _)| *key == SAFE).for_each(|(_, value)| *value = "on-completion");
         let told_at = ns
-            .eventually("the second step", Duration::from_mins(1) + SOON, async || {
+            .eventually("safe-to-evict changes to on-completion", Duration::from_mins(1) + SOON, async || {
                 ensure_hints(&ns.pod_info("worker").await?, &later, &[])?;
                 Ok(clock::now())
             })
             .await?;
-        ensure!(told_at >= due, "set at {told_at}, though busy only since {since}");
+        ensure!(told_at >= due, "on-completion was set at {told_at}, less than a minute after {since}");
         set_activity(ns, "worker", "ending").await?;
         wait_for_hints(ns, "worker", IDLE, &[]).await?;
         Ok(())
@@ -129,7 +129,7 @@ fn pod_past_max_busy_is_treated_as_idle_with_an_event() {
         ensure_held(ns, "hung", "PodBusy").await?;
         // The busy-since annotation remains, so that the pod does not become busy again.
         wait_for_hints(ns, "hung", &[(SAFE, "true"), (SINCE, ANY_TIME)], &[]).await?;
-        ns.eventually("an Event", SOON, async || {
+        ns.eventually("a BusyTooLong Event is emitted", SOON, async || {
             let told = events(ns, "hung").await?;
             let count = told.iter().filter(|event| event.starts_with("BusyTooLong")).count();
             ensure!(count > 0, "{told:#?}");

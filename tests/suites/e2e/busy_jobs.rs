@@ -33,7 +33,7 @@ fn max_busy_resets_per_job_except_during_a_drain() {
         let next = ns
             .eventually("a new job resets busy-since", SOON, async || {
                 let since = mark(&next_job(ns, "worker").await?, SINCE);
-                ensure!(since > first, "it is busy since {since:?}");
+                ensure!(since > first, "busy-since is still {since:?}");
                 Ok(since)
             })
             .await?;
@@ -50,7 +50,7 @@ fn max_busy_resets_per_job_except_during_a_drain() {
 fn short_jobs_outlast_max_busy_until_the_node_is_being_removed() {
     test_with_belay("short-jobs", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let since = |pod: &PodInfo| anyhow::Ok(mark(pod, SINCE).context("it is not busy")?.parse::<Timestamp>()?);
+        let since = |pod: &PodInfo| anyhow::Ok(mark(pod, SINCE).context("the pod is not busy")?.parse::<Timestamp>()?);
         worker(ns, "worker", "soon-too-long", "working").await?;
         let first = since(&wait_for_hints(ns, "worker", WORKING, &[]).await?)?;
         let works = Cell::new(true);
@@ -59,9 +59,9 @@ fn short_jobs_outlast_max_busy_until_the_node_is_being_removed() {
             set_activity(ns, "worker", if works.replace(!works.get()) { "nothing" } else { "working" }).await?;
             ns.pod_info("worker").await
         };
-        let pod = ns.eventually("a job begins after the first one's maxBusy", SOON, async || {
+        let pod = ns.eventually("a job starts after the first job's maxBusy has elapsed", SOON, async || {
             let pod = turn().await?;
-            ensure!(since(&pod)?.duration_since(first).as_secs() > 20, "it is busy since {}", since(&pod)?);
+            ensure!(since(&pod)?.duration_since(first).as_secs() > 20, "the pod is busy since {}", since(&pod)?);
             Ok(pod)
         });
         let pod = pod.await?;
@@ -70,8 +70,8 @@ fn short_jobs_outlast_max_busy_until_the_node_is_being_removed() {
         ensure!(!so_far.iter().any(|event| event.starts_with("BusyTooLong")), "{so_far:#?}");
 
         ns.kubectl(["taint", "node", &pod.node, "karpenter.sh/disrupted:NoSchedule"]).ok().await?;
-        ns.eventually("its jobs have added up", SOON, async || {
-            ensure!(mark(&turn().await?, KARPENTER).is_none(), "it keeps Karpenter waiting");
+        ns.eventually("the pod's consecutive jobs exceed maxBusy", SOON, async || {
+            ensure!(mark(&turn().await?, KARPENTER).is_none(), "the pod still has do-not-disrupt");
             Ok(())
         })
         .await?;
@@ -95,10 +95,10 @@ fn scale_down_during_debounce_deletes_the_idle_worker() {
         set_activity(ns, &idle, "nothing").await?;
         wait_for_hints(ns, &idle, WORKING, &[]).await?;
         web.scale(3).await?;
-        ns.eventually("the busy ones are left", SOON, async || {
+        ns.eventually("only the busy pods remain", SOON, async || {
             let left: Vec<_> =
                 web.pods().await?.into_iter().filter(|pod| !pod.terminating).map(|pod| pod.name).collect();
-            ensure!(left.len() == 3 && !left.contains(&idle), "{left:?} are");
+            ensure!(left.len() == 3 && !left.contains(&idle), "the remaining pods are {left:?}");
             Ok(())
         })
         .await
@@ -128,7 +128,7 @@ fn finished_pods_are_not_labeled_busy() {
             ns.cluster().finish_pod(ns.name(), name, exit_code)?;
             wait_for_hints(ns, name, IDLE, &[]).await?;
         }
-        ensure!(ns.pods("belay.dev/busy=true").await?.is_empty(), "some are");
+        ensure!(ns.pods("belay.dev/busy=true").await?.is_empty(), "a finished pod is still labeled busy");
         Ok(())
     });
 }
@@ -147,7 +147,7 @@ fn hint_in_a_pod_template_is_counted_and_reported_once() {
                 let events = ["get", "events", "--namespace=belay-system", "--field-selector=reason=HintNotManaged"];
                 let events = ns.cluster().kubectl(events).ok().await?;
                 let told = events.matches(&format!("Busy rule steady cannot manage {SAFE}")).count();
-                ensure!(counted == replicas as u64 && told == 1, "{counted} are, and {events}");
+                ensure!(counted == replicas as u64 && told == 1, "the metric is {counted}; Events: {events}");
                 Ok(())
             })
             .await?;
@@ -170,7 +170,7 @@ fn ignored_namespace_has_no_hints_or_holds() {
         let explain =
             Belay::in_cluster(ns.cluster()).run(["explain", "pod", &victim.name, "-n", ns.name()]).await?.ok().await?;
         ensure!(explain.contains("allowed (ExcludedNamespace)"), "{explain}");
-        ensure!(evict(ns, &victim.name).await?.is_none(), "it is held");
+        ensure!(evict(ns, &victim.name).await?.is_none(), "the eviction was denied");
         label("belay.dev/ignore-").await?;
         wait_for_hints(ns, "worker", WORKING, &[]).await?;
         protected(ns, "web").await

@@ -20,7 +20,7 @@ use crate::busy_support::{
 };
 use crate::support::{SOON, test_with_belay};
 
-/// No rule uses this owner kind. Argo Workflows pods report their state in a label.
+/// The Argo Workflows CRD. No rule reads this owner kind, because Argo Workflows pods report their state in a label.
 const ARGO: &str = include_str!("../../fixtures/crds/argoproj.io.yaml");
 
 /// The hints of a busy pod whose own controller has already set `safe-to-evict`.
@@ -69,9 +69,9 @@ async fn ensure_eviction_allowed(ns: &Namespace, pod: &str) -> anyhow::Result<()
 
 /// Waits until a finished pod has no busy hints and its eviction is allowed.
 async fn ensure_finished_pod_evicts(ns: &Namespace, pod: &PodInfo, phase: &str) -> anyhow::Result<()> {
-    ns.eventually("the pod has ended", SOON, async || {
+    ns.eventually("the pod has finished and has no busy hints", SOON, async || {
         let now = ns.pod_info(&pod.name).await?.pod.status.and_then(|status| status.phase);
-        ensure!(now.as_deref() == Some(phase), "it is {now:?}");
+        ensure!(now.as_deref() == Some(phase), "the pod's phase is {now:?}");
         let ours = record(&ns.pod_info(&pod.name).await?)?;
         ensure!(
             ours.iter().all(|(key, value)| key == SAFE && value.as_deref() == Some("true")),
@@ -264,13 +264,13 @@ fn a_job_pod_of_buildkite_is_busy_until_it_ends() {
         ns.api().create(&PostParams::default(), &job).await?;
         let pod = ns
             .eventually("the Job has its pod", SOON, async || {
-                ns.pods("buildkite.com/job-uuid").await?.into_iter().find(|pod| pod.ready).context("not yet")
+                ns.pods("buildkite.com/job-uuid").await?.into_iter().find(|pod| pod.ready).context("no pod is Ready")
             })
             .await?;
         // Buildkite sets safe-to-evict itself.
         ensure_hints(&pod, ALL_BUT_SAFE, &[(SAFE, "false")])?;
         ensure_held(ns, &pod.name, "PodBusy").await?;
-        ns.throughout("it is held", Duration::from_secs(1), async || {
+        ns.throughout("the eviction is denied", Duration::from_secs(1), async || {
             ensure_held(ns, &pod.name, "PodBusy").await.map(drop)
         })
         .await?;

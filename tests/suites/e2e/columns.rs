@@ -24,19 +24,19 @@ fn hold_with_a_long_pod_name_fits_a_terminal() {
         ensure!(evict(ns, &victim.name).await?.is_some(), "{} was not held", victim.name);
         // The hold's phase does not matter. This test only measures the table.
         ns.eventually("the hold has a reason", SOON, async || {
-            ensure!(!hold_of(ns, &victim).await?["status"]["reason"].is_null(), "it has none");
+            ensure!(!hold_of(ns, &victim).await?["status"]["reason"].is_null(), "status.reason is not set");
             Ok(())
         })
         .await?;
         let all = ["get", "evictionholds", "--all-namespaces", "--field-selector"];
         let table = ns.kubectl(all.iter().copied().chain([&*format!("metadata.namespace={}", ns.name())])).ok().await?;
         let mut lines = table.lines();
-        let head: Vec<_> = lines.next().context("no head")?.split_whitespace().collect();
+        let head: Vec<_> = lines.next().context("no header line")?.split_whitespace().collect();
         ensure!(head == ["NAMESPACE", "NAME", "REASON", "AGE"], "{table}");
         let cells: Vec<_> = lines.next().context("no row")?.split_whitespace().collect();
         let [namespace, name, reason, age] = cells[..] else { anyhow::bail!("{table}") };
         ensure!(namespace == ns.name() && name.starts_with(&victim.name) && !reason.is_empty(), "{table}");
-        // Compute kubectl's layout for the longest reason.
+        // Compute the width of kubectl's table for the longest reason, first without the NAMESPACE column.
         let within = name.len() + 3 + LONGEST_REASON + 3 + age.len().max("AGE".len() + 1);
         ensure!(within <= TERMINAL, "{within} columns: {table}");
         let over_all = NAMESPACE_COLUMN + name.len() + 3 + reason.len() + 3 + age.len();
@@ -67,7 +67,7 @@ fn policy_target_column_shows_names_and_selectors() {
         }
         let shown = ns.kubectl(["get", "handoverpolicies"]).ok().await?;
         for (name, _, target) in table {
-            let line = shown.lines().find(|line| line.starts_with(&format!("{name} "))).context("no such line")?;
+            let line = shown.lines().find(|line| line.starts_with(&format!("{name} "))).context("a policy has no row")?;
             ensure!(line.split_whitespace().nth(1) == Some(target), "{shown}");
         }
         Ok(())

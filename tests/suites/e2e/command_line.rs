@@ -84,7 +84,7 @@ fn kubectl_plugin_accepts_kubectl_flags() {
         ];
         for (args, code, words) in table {
             let exit = plugin.run(&[&["belay", "explain"], args].concat()).await?;
-            ensure!(exit.code == Some(code) && exit.text().contains(words), "not {code} and {words:?}: {exit}");
+            ensure!(exit.code == Some(code) && exit.text().contains(words), "expected {code} and {words:?}: {exit}");
         }
 
         let help = plugin.run(&["belay", "explain", "--help"]).await?;
@@ -123,8 +123,8 @@ fn explain_is_wrapped_and_colored_only_on_a_terminal() {
         }
         let piped = ns.cluster().belay().await?.run(["explain", "pod", "worker", "-n", ns.name()]).await?.ok().await?;
         ensure!(!piped.contains('\u{1b}'), "{piped:?}");
-        let row = piped.lines().find(|line| line.contains("kubectl drain")).context("no row of kubectl drain")?;
-        ensure!(row.chars().count() > 80, "a row is one line: {row}");
+        let row = piped.lines().find(|line| line.contains("kubectl drain")).context("no row for kubectl drain")?;
+        ensure!(row.chars().count() > 80, "piped output was wrapped: {row}");
         Ok(())
     });
 }
@@ -162,7 +162,7 @@ fn commands_exit_with_their_documented_codes() {
         ];
         for (args, code, words) in table {
             let exit = belay.run(args.iter().copied()).await?.output().await?;
-            ensure!(exit.code == Some(code) && exit.text().contains(words), "not {code} and {words:?}: {exit}");
+            ensure!(exit.code == Some(code) && exit.text().contains(words), "expected {code} and {words:?}: {exit}");
             ensure!(
                 code == 0 || !exit.lines.iter().all(|line| !line.stderr),
                 "the error is not on standard error: {exit}"

@@ -18,11 +18,13 @@ use crate::support::{
 #[test]
 fn hold_is_released_at_its_deadline_and_stays_released() {
     test_with_belay("deadline", async |ns: &Namespace| {
-        // The only node is drained, so no replacement can start. The PodDisruptionBudget denies after the release.
+        // The only node is drained, so no replacement can start. After Belay releases the hold, the
+        // PodDisruptionBudget denies the eviction.
         ns.nodes(1).await?;
         let web = ns.web("web").create().await?;
         web.available(SOON).await?;
-        // kubectl's attempts at 0, 5 and 10 s are held. By the last, even a loaded machine has found no node that fits.
+        // Belay denies kubectl's attempts at 0, 5 and 10 s. By the last one, the scheduler has marked the replacement
+        // as unschedulable, even on a loaded machine.
         ns.apply(&policy("web", "readinessDeadlineSeconds: 14")).await?;
         ns.apply(
             "apiVersion: policy/v1\nkind: PodDisruptionBudget\nmetadata: {name: web}\nspec: {minAvailable: 1, selector: \
@@ -37,12 +39,12 @@ fn hold_is_released_at_its_deadline_and_stays_released() {
         let hold = hold_in_phase(ns, &victim, "Released").await?;
         ensure!(hold["status"]["outcome"] == "Expired", "{hold}");
 
-        ns.eventually("the budget refuses twice more", SOON, async || {
+        ns.eventually("the PodDisruptionBudget denies the eviction twice more", SOON, async || {
             let lines = drain.lines();
             let after: Vec<_> = lines.iter().filter(|line| line.at > budget.at).collect();
             ensure!(after.iter().all(|line| !line.text.contains("belay: holding")), "held again: {after:#?}");
             let refused = after.iter().filter(|line| line.text.contains("disruption budget")).count();
-            ensure!(refused >= 2, "{refused} times");
+            ensure!(refused >= 2, "only {refused} denials so far");
             Ok(())
         })
         .await?;
@@ -66,10 +68,10 @@ fn failed_handover_is_rolled_back_with_on_failure_roll_back() {
         let hold = hold_in_phase(ns, &victim, "Released").await?;
         ensure!(hold["status"]["outcome"] == "Expired", "{hold}");
         ensure!(hold["status"]["message"].as_str().unwrap_or_default().contains("restart was rolled back"), "{hold}");
-        ns.eventually("the template is as it was, and its pod still serves", SOON, async || {
+        ns.eventually("the pod template is reverted and the original pod still serves", SOON, async || {
             ensure!(restart_annotation(ns, "web").await?.is_null(), "the restart annotation remains");
             let pod = web.only_pod().await?;
-            ensure!(pod.uid == victim.uid, "{} took over", pod.name);
+            ensure!(pod.uid == victim.uid, "the original pod was replaced by {}", pod.name);
             Ok(())
         })
         .await?;
@@ -139,7 +141,7 @@ fn rollout_completes_before_its_new_pod_is_handed_over() {
         let victim = ns
             .eventually("the new pod is ready and not yet available", SOON, async || {
                 let pods = web.pods().await?;
-                pods.into_iter().find(|pod| pod.hash != old.hash && pod.ready).context("not yet")
+                pods.into_iter().find(|pod| pod.hash != old.hash && pod.ready).context("no new pod is Ready")
             })
             .await?;
         ns.eventually("the new pod waits for its own rollout", SOON, async || {
@@ -211,12 +213,12 @@ fn pod_that_reuses_a_held_pods_name_is_not_held() {
         let mut namesake = Pod { spec: Some(spec), ..Pod::default() };
         namesake.metadata.name = Some(victim.name.clone());
         namesake.metadata.annotations = victim.pod.metadata.annotations.clone();
-        ns.eventually("the name is free and taken again", SOON, async || {
+        ns.eventually("a new pod is created with the held pod's name", SOON, async || {
             pods.create(&PostParams::default(), &namesake).await?;
             Ok(())
         })
         .await?;
-        ns.eventually("the namesake is ready", SOON, async || {
+        ns.eventually("the new pod is Ready", SOON, async || {
             let pod: Value = ns.get("pod", &victim.name).await?;
             let conditions = pod["status"]["conditions"].as_array().cloned().unwrap_or_default();
             let ready = conditions.iter().any(|one| one["type"] == "Ready" && one["status"] == "True");
@@ -232,7 +234,7 @@ fn pod_that_reuses_a_held_pods_name_is_not_held() {
             Err(_) => hold_in_phase(ns, &victim, "Completed").await?,
         };
         ensure!(hold["status"]["outcome"].is_string(), "{hold}");
-        ensure!(holds(ns).await?.len() == 1, "the namesake got a hold");
+        ensure!(holds(ns).await?.len() == 1, "the new pod got its own hold");
         Ok(())
     });
 }
@@ -246,13 +248,13 @@ fn invalid_policy_is_rejected_or_reported_in_status() {
             async move { ns.kubectl(["apply", "-f", "-"]).stdin(&yaml).output().await }
         };
         let table = [
-            ("both targets", "{targetRef: {name: a}, selector: {matchLabels: {a: b}}}", "exactly one of targetRef"),
-            ("another group", "{targetRef: {apiVersion: batch/v1, name: a}}", "must be apps/v1"),
+            ("both target fields", "{targetRef: {name: a}, selector: {matchLabels: {a: b}}}", "exactly one of targetRef"),
+            ("a target in another API group", "{targetRef: {apiVersion: batch/v1, name: a}}", "must be apps/v1"),
             ("no target", "{}", "exactly one of targetRef"),
             ("an empty selector", "{selector: {}}", "selector must not be empty"),
             ("a zero deadline", "{targetRef: {name: a}, readinessDeadlineSeconds: 0}", "readinessDeadlineSeconds"),
             ("a mode that does not exist", "{targetRef: {name: a}, handover: Move}", "Unsupported value"),
-            ("a typo", "{targetRef: {name: a}, onFailed: Release}", "unknown field"),
+            ("a misspelled field", "{targetRef: {name: a}, onFailed: Release}", "unknown field"),
         ];
         for (name, spec, expected) in table {
             let exit = refused(spec).await?;
@@ -288,7 +290,7 @@ fn unschedulable_restart_is_rolled_back_and_blocks_no_rollout() {
         ns.eventually("the restart is rolled back and the Deployment is available", SOON, async || {
             ensure!(restart_annotation(ns, "web").await?.is_null(), "the restart annotation remains");
             let pod = web.only_pod().await?;
-            ensure!(pod.uid != victim.uid && web.pods().await?.len() == 1, "{} serves", pod.name);
+            ensure!(pod.uid != victim.uid && web.pods().await?.len() == 1, "{} is old or not the only pod", pod.name);
             Ok(())
         })
         .await?;

@@ -80,7 +80,7 @@ fn a_replacement_counts_only_after_min_ready_seconds() {
         ensure!(exit.success() && exit.text().contains("is not available yet (minReadySeconds: 12)"), "{exit}");
 
         let asked =
-            deletion_requested_at(&leaving.context("the victim never left")?.pod).context("the victim never left")?;
+            deletion_requested_at(&leaving.context("the pod never terminated")?.pod).context("no deletionTimestamp")?;
         let ready = ready_since(&web.only_pod().await?.pod).context("the replacement is not ready")?;
         let served = asked.duration_since(ready);
         ensure!(
@@ -166,7 +166,7 @@ fn twenty_handovers_leave_one_replica_set() {
         for round in 1..=20 {
             let victim = web.only_pod().await?;
             evict_until_allowed(ns, &victim).await?;
-            ns.eventually(&format!("handover {round} is over"), SOON, async || {
+            ns.eventually(&format!("handover {round} completes"), SOON, async || {
                 let pod = web.only_pod().await?;
                 ensure!(pod.uid != victim.uid && web.pods().await?.len() == 1);
                 Ok(())
@@ -177,7 +177,7 @@ fn twenty_handovers_leave_one_replica_set() {
         ensure!(holds(ns).await?.len() == 20);
         ns.eventually("one ReplicaSet remains", SOON, async || {
             let sets = web.replica_sets().await?.len();
-            ensure!(sets == 1, "it has {sets}");
+            ensure!(sets == 1, "the Deployment has {sets} ReplicaSets");
             Ok(())
         })
         .await
@@ -207,7 +207,7 @@ fn replacement_avoids_the_uncordoned_node_of_the_held_pod() {
         protected(ns, "web").await?;
         let victim = web.only_pod().await?;
         evict_until_allowed(ns, &victim).await?;
-        let replacement = ns.eventually("the replacement is alone", SOON, async || {
+        let replacement = ns.eventually("the replacement is the only pod", SOON, async || {
             let pod = web.only_pod().await?;
             ensure!(pod.uid != victim.uid);
             Ok(pod)
@@ -240,7 +240,7 @@ fn nothing_is_written_while_nothing_changes() {
         ensure!(!before.is_empty(), "the audit log lacks the writes of the handover itself");
         ns.throughout("nothing is written", Duration::from_secs(15), async || {
             let now = written()?;
-            ensure!(now.len() == before.len(), "written: {:?}", &now[before.len()..]);
+            ensure!(now.len() == before.len(), "unexpected writes: {:?}", &now[before.len()..]);
             Ok(())
         })
         .await

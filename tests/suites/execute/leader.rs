@@ -22,8 +22,9 @@ type PendingWrite = (String, oneshot::Sender<()>);
 /// How often to check for a starting node or for completion while there are no writes.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The expected writes, in order. The first command is canceled after the step before its replacement is created,
-/// because the next leader cannot know whether the NodeClaim was requested.
+/// The expected writes, in the order of their first attempts. The first command is withdrawn: its leader is killed
+/// while it creates the NodeClaim, so the next leader cannot know whether the NodeClaim was requested. The second
+/// command completes.
 const WRITES: [&str; 12] = [
     "record: none to Tainting",
     "Node: tainted",
@@ -112,7 +113,7 @@ fn next_leader_completes_or_undoes_a_command_after_any_write() {
                     drop(start_node(ns).await);
                     continue;
                 };
-                let (write, allow) = write.context("the webhook has ended")?;
+                let (write, allow) = write.context("the intercepting webhook stopped")?;
                 if !tried.contains(&write) {
                     kill_the_leader(ns, &belay).await?;
                     tried.push(write);
@@ -123,7 +124,7 @@ fn next_leader_completes_or_undoes_a_command_after_any_write() {
             anyhow::Ok(())
         };
         let ended = tokio::time::timeout(4 * PATIENCE, work).await;
-        ended.with_context(|| format!("the node is not replaced; tried were {tried:?}"))??;
+        ended.with_context(|| format!("the node was not replaced; attempted writes: {tried:?}"))??;
         ensure!(tried == WRITES, "{tried:?}");
         web.available(PATIENCE).await?;
         let mut made = cluster.writes_by(BELAY_USER_PREFIX)?;
@@ -146,8 +147,8 @@ async fn after_the_withdrawal(
         }
     };
     tokio::select! {
-        clean = ns.eventually("nothing is left", PATIENCE, async || ensure_nothing_is_left(ns).await) => clean?,
-        () = repeated => bail!("the webhook has ended"),
+        clean = ns.eventually("the command is cleaned up", PATIENCE, async || ensure_nothing_is_left(ns).await) => clean?,
+        () = repeated => bail!("the intercepting webhook stopped"),
     }
     kill_the_leader(ns, belay).await
 }
@@ -186,7 +187,7 @@ fn empty_replacement_is_kept_and_command_survives_api_outage() {
             }
             None
         });
-        let waiting = waiting.await?.context("no node was to be deleted")?;
+        let waiting = waiting.await?.context("Belay never tried to delete the NodeClaim")?;
         cluster.control_plane().lose_machine().await?;
         drop((waiting, asked));
         cluster.control_plane().restore_machine().await?;

@@ -89,7 +89,7 @@ fn pools_shrink_without_failed_requests_or_karpenter_conflicts() {
             start_nodes(&single).await?;
             ns.eventually("the pools have shrunk", 2 * PATIENCE, async || {
                 let left = pools.remaining().await?;
-                ensure!(left.0 == nodes / 2 + 1, "{left:?} are left");
+                ensure!(left.0 == nodes / 2 + 1, "node count and cost are {left:?}");
                 ensure_nothing_is_left(ns).await
             })
             .await?;
@@ -105,9 +105,9 @@ fn pools_shrink_without_failed_requests_or_karpenter_conflicts() {
 
         let watched = if alone.is_some() { TEN_MINUTES.saturating_sub(begun.elapsed()) } else { KARPENTERS_TURN };
         let (after, rested) = (pools.remaining().await?, clock::now());
-        ns.throughout("the pools stay as they are", watched, async || {
+        ns.throughout("the pools do not change", watched, async || {
             let left = pools.remaining().await?;
-            ensure!(left == after, "{left:?} are left");
+            ensure!(left == after, "node count and cost changed to {left:?}");
             Ok(())
         })
         .await?;
@@ -140,7 +140,7 @@ fn pools_shrink_without_failed_requests_or_karpenter_conflicts() {
                 "NodeClaims created and deleted: {:?} by Belay, {by_karpenter:?} by Karpenter alone",
                 by_belay.map(|all| all.len())
             );
-            ensure!(after.0 <= left.0 && after.1 <= left.1 + 1e-9, "Belay leaves more than Karpenter alone");
+            ensure!(after.0 <= left.0 && after.1 <= left.1 + 1e-9, "Belay's result is worse than Karpenter's alone");
         }
         Ok(())
     });

@@ -35,7 +35,8 @@ fn instance_type(cpus: u32) -> Value {
     })
 }
 
-/// Returns the chart values. Multiple pools are searched separately, otherwise one command would cover them all.
+/// Returns the chart values. With several pools, Belay plans each pool separately, because otherwise one command would
+/// cover them all.
 pub(crate) fn values(mode: &str, pools: &[&Namespace]) -> Value {
     let pools: Vec<&str> = pools.iter().map(|ns| ns.name()).collect();
     let coverage = if pools.len() > 1 { "NodePool" } else { "Cluster" };
@@ -68,7 +69,8 @@ pub(crate) async fn singleton(ns: &Namespace) -> anyhow::Result<(Pool<'_>, Workl
     Ok((pool, web))
 }
 
-/// Allows Belay or Karpenter to consolidate a namespace's pool, and allows smaller instance types.
+/// Enables consolidation of a namespace's pool, and allows smaller instance types. If `belay_executes`, a NodePool
+/// disruption budget stops Karpenter from removing underutilized nodes, which leaves them to Belay.
 pub(crate) async fn open(ns: &Namespace, is_handed_over: bool) -> anyhow::Result<()> {
     let mut budgets = vec![json!({"nodes": "100%"})];
     budgets.extend(is_handed_over.then(|| json!({"nodes": "0", "reasons": ["Underutilized"]})));
@@ -87,7 +89,7 @@ pub(crate) async fn patch(ns: &Namespace, resource: &str, name: &str, patch: &Va
 
 /// Waits for a starting node in the singleton's pool, removes its startup taint, and returns its name.
 pub(crate) async fn start_nodes(ns: &Namespace) -> anyhow::Result<String> {
-    ns.eventually("a node is starting", PATIENCE, async || start_node(ns).await?.context("none is")).await
+    ns.eventually("a node is starting", PATIENCE, async || start_node(ns).await?.context("no starting node")).await
 }
 
 /// Like [`start_nodes`], without waiting.
@@ -138,7 +140,7 @@ pub(crate) async fn wait_for_launching(ns: &Namespace) -> anyhow::Result<Value> 
     ns.eventually("a command waits for its replacement", PATIENCE, async || {
         let status = status(ns).await?;
         ensure!(status["execution"]["step"] == "Launching", "{status:#}");
-        ns.get("nodeclaim", status["execution"]["replacement"]["nodeClaim"].as_str().context("it has none")?).await
+        ns.get("nodeclaim", status["execution"]["replacement"]["nodeClaim"].as_str().context("no NodeClaim yet")?).await
     })
     .await
 }
@@ -156,7 +158,7 @@ pub(crate) async fn ensure_nodes_are_clean(ns: &Namespace) -> anyhow::Result<()>
         let (meta, taints) = (&object["metadata"], object["spec"]["taints"].to_string());
         let is_marked = !meta["labels"][LABEL].is_null() || !meta["annotations"][ANNOTATION_DO_NOT_DISRUPT].is_null();
         ensure!(!is_marked && !taints.contains(TAINT), "{meta}: {taints}");
-        ensure!(!taints.contains(STARTING) && meta["deletionTimestamp"].is_null(), "{} is in transition", meta["name"]);
+        ensure!(!taints.contains(STARTING) && meta["deletionTimestamp"].is_null(), "{} has not settled", meta["name"]);
         ensure!(object["kind"] == "Node" || object["status"]["nodeName"].is_string(), "{} has no node", meta["name"]);
     }
     Ok(())

@@ -32,14 +32,14 @@ fn canceled_command_keeps_its_nodes_and_leaves_nothing_behind() {
         let found = belay.run(["cleanup", "--dry-run"]).await?.output().await?;
         ensure!(found.stdout().contains(&format!("Node {}: belay.dev/consolidating", pod.node)), "{found}");
         belay.upgrade(values("Advise", &[])).await?;
-        ns.eventually("nothing is left", PATIENCE, async || ensure_nothing_is_left(ns).await).await?;
+        ns.eventually("the command is cleaned up", PATIENCE, async || ensure_nothing_is_left(ns).await).await?;
 
         belay.upgrade(values("Execute", &named)).await?;
         wait_for_launching(ns).await?;
         belay.uninstall().await?;
-        ns.eventually("nothing is left", PATIENCE, async || ensure_nodes_are_clean(ns).await).await?;
-        ensure!(pool.wait_until_initialized(1, PATIENCE).await? == [&*pod.node], "the node has changed");
-        ensure!(web.only_pod().await?.name == pod.name, "the pod has changed");
+        ns.eventually("the nodes are cleaned up", PATIENCE, async || ensure_nodes_are_clean(ns).await).await?;
+        ensure!(pool.wait_until_initialized(1, PATIENCE).await? == [&*pod.node], "the node was replaced");
+        ensure!(web.only_pod().await?.name == pod.name, "the pod was replaced");
         Ok(())
     });
 }
@@ -53,18 +53,18 @@ async fn cancel_by_failed_replacement(ns: &Namespace, belay: &Belay) -> anyhow::
     ns.kubectl(["delete", "nodeclaim", meta["name"].as_str().unwrap_or_default(), "--wait=false"]).ok().await?;
     let note = wait_for_withdrawal(ns, &[]).await?;
     let count = counted(belay, "belay_consolidation_commands_withdrawn_total", "ReplacementFailed").await?;
-    ensure!(note.contains("(ReplacementFailed)") && count == 1, "{count} are counted: {note}");
+    ensure!(note.contains("(ReplacementFailed)") && count == 1, "the metric reports {count} withdrawals: {note}");
     Ok(note)
 }
 
-/// Cancels the command as `belay plan` advises, long before the replacement has started.
+/// Cancels the command by annotating its node, as `belay plan` advises, while the replacement is still starting.
 async fn cancel_by_annotation(ns: &Namespace, belay: &Belay, node: &str, told: &[String]) -> anyhow::Result<String> {
     kill_the_leader(ns, belay).await?;
     wait_for_launching(ns).await?;
     let said = belay.run(["plan"]).await?.ok().await?;
     ensure!(said.contains("Executing: Launching") && said.contains(ANNOTATION_DO_NOT_DISRUPT), "{said}");
     ns.kubectl(["annotate", "node", node, &format!("{ANNOTATION_DO_NOT_DISRUPT}=true")]).ok().await?;
-    ns.eventually("the taint is off, and the annotation stays", PATIENCE, async || {
+    ns.eventually("the taint is removed and the annotation remains", PATIENCE, async || {
         let node = ns.get("node", node).await?;
         ensure!(!node["spec"]["taints"].to_string().contains("belay.dev/consolidating"), "{node}");
         ensure!(node["metadata"]["annotations"][ANNOTATION_DO_NOT_DISRUPT] == "true", "{node}");

@@ -54,7 +54,7 @@ fn drain_is_unaffected_by_hostile_webhook_clients() {
                 attackers.spawn(attack(kind, address, caller.clone(), Arc::clone(&done)));
             }
         }
-        ns.eventually("the attack is under way", SOON, async || {
+        ns.eventually("the hostile clients are connecting", SOON, async || {
             let count = done.load(Ordering::Relaxed);
             ensure!(count > 10 * EACH, "{count} connections so far");
             Ok(())

@@ -31,8 +31,8 @@ fn leader_failover_writes_each_of_a_hundred_pods_once() {
             // At this rate the writes take about 90 s, so they are still in progress when a standby has started.
             writes_per_second(ns, 1).await?;
             scale(ns, belay, "controller", 1).await?;
-            ns.eventually("some are annotated", PATIENCE, async || {
-                ensure!(!written_pods(ns)?.is_empty(), "none is");
+            ns.eventually("Belay has started to write hints", PATIENCE, async || {
+                ensure!(!written_pods(ns)?.is_empty(), "no pod was patched yet");
                 Ok(())
             })
             .await?;
@@ -47,7 +47,7 @@ fn leader_failover_writes_each_of_a_hundred_pods_once() {
         let leader = belay.leader().await?;
         let before = written_pods(ns)?.len();
         belay.kill(&leader)?;
-        ensure!(before < runners.len(), "all {before} were annotated before the leader was killed");
+        ensure!(before < runners.len(), "all {before} runners had their hints before the leader was killed");
         let jobs: Vec<_> = runners.iter().enumerate().map(|(index, name)| (name.as_str(), index % 2 == 0)).collect();
         wait_for_all_hints(ns, &jobs).await?;
         ensure_written_once(ns, &jobs)
@@ -70,7 +70,7 @@ fn hints_are_correct_after_an_api_server_outage() {
         kill_api_server(ns).await?;
         start_api_server(ns).await?;
         for runner in after {
-            let assigned = ns.eventually("the API server answers", PATIENCE, async || {
+            let assigned = ns.eventually("the API server responds", PATIENCE, async || {
                 if arc.running().iter().all(|running| running != runner) {
                     arc.start_job(runner)?;
                 }
@@ -89,7 +89,7 @@ fn hints_are_correct_after_an_api_server_outage() {
         successfully_written_pods(ns)?.into_iter().for_each(|name| *counts.entry(name).or_insert(0) += 1);
         // A write that was in flight when the API server was killed may be missing from the audit log.
         ensure!(counts.values().all(|count| *count == 1), "written more than once: {counts:?}");
-        ensure!(never.iter().all(|name| !counts.contains_key(name)), "idle ones were written to: {counts:?}");
+        ensure!(never.iter().all(|name| !counts.contains_key(name)), "idle runners were patched: {counts:?}");
         ensure!(arc.lost().is_empty(), "{:?}", arc.lost());
         Ok(())
     });

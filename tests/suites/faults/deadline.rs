@@ -40,7 +40,7 @@ fn hold_expires_without_controllers_and_across_webhook_restarts() {
                 released += metric(belay, &replica, series).await?;
             }
             // The replicas read the deadline from the EvictionHold. The API server did not just fail open.
-            ensure!(released > 0.0, "no replica released it after the restarts");
+            ensure!(released > 0.0, "no replica released the hold after the restarts");
             let later: Vec<_> = drain.lines().split_off(since).into_iter().map(|line| line.text).collect();
             ensure!(!later.iter().any(|line| line.contains("belay: holding")), "held again: {later:#?}");
 
@@ -61,10 +61,10 @@ fn hold_expires_without_controllers_and_across_webhook_restarts() {
 async fn refused_twice_more(ns: &Namespace, drain: &Running) -> anyhow::Result<()> {
     let refusals = || drain.lines().iter().filter(|line| line.text.contains(BY_THE_BUDGET)).count();
     let goal = refusals() + 2;
-    ns.eventually("the budget refuses", PATIENCE, async || {
+    ns.eventually("the PodDisruptionBudget denies the eviction twice more", PATIENCE, async || {
         let count = refusals();
-        ensure!(drain.is_running(), "the drain has ended");
-        (count >= goal).then_some(()).with_context(|| format!("{count} of {goal} times"))
+        ensure!(drain.is_running(), "the drain has exited");
+        (count >= goal).then_some(()).with_context(|| format!("only {count} of {goal} denials"))
     })
     .await
 }

@@ -21,7 +21,7 @@ fn standby_completes_the_handover_of_a_lost_leader() {
         let exit = drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
         scene.ensure_handed_over(ns).await?;
-        ensure!(belay.leader().await?.name != lost.name, "the lost pod still leads");
+        ensure!(belay.leader().await?.name != lost.name, "the deleted pod is still the leader");
         for reason in ["EvictionHeld", "HandoverStarted", "EvictionReleased"] {
             let told = events(ns, "web").await?;
             let count = told.iter().filter(|event| event.starts_with(reason)).count();
@@ -36,7 +36,8 @@ fn standby_completes_the_handover_of_a_lost_leader() {
 fn leader_killed_before_the_restart_restarts_the_workload_once() {
     fault("leader-killed", async |ns: &Namespace, belay: &Belay| {
         let scene = Scene::create(ns, Duration::from_secs(2), "").await?;
-        // The leader activates the hold but cannot restart. This is the only external way to stop it at this point.
+        // Without this permission, the leader activates the hold but cannot restart the Deployment. This is the only
+        // external way to stop the leader between those two steps.
         let right = RevokedPermission::revoke(ns, "controller", "patch", "deployments.apps").await?;
         let body = async {
             let drain = scene.drain(ns).await?;
@@ -99,9 +100,9 @@ fn paused_leader_writes_nothing_after_losing_its_lease() {
         let drain = scene.drain(ns).await?;
         scene.wait_for_hold(ns).await?;
         let next = ns
-            .eventually("another replica leads", PATIENCE, async || {
+            .eventually("another replica is the leader", PATIENCE, async || {
                 let leader = belay.leader().await?;
-                ensure!(leader.name != stale.name, "{} still leads", stale.name);
+                ensure!(leader.name != stale.name, "{} is still the leader", stale.name);
                 Ok(leader)
             })
             .await?;

@@ -20,7 +20,7 @@ async fn wait_for_probe_metric(ns: &Namespace, belay: &Belay, expected: f64) -> 
     ns.eventually(&format!("belay_probe_reached is {expected}"), PATIENCE, async || {
         let text = belay.metrics(&belay.leader().await?).await?;
         let value = text.lines().find_map(|line| line.strip_prefix("belay_probe_reached "));
-        ensure!(value.and_then(|value| value.parse().ok()) == Some(expected), "it is {value:?}");
+        ensure!(value.and_then(|value| value.parse().ok()) == Some(expected), "the metric is {value:?}");
         Ok(())
     })
     .await
@@ -28,13 +28,13 @@ async fn wait_for_probe_metric(ns: &Namespace, belay: &Belay, expected: f64) -> 
 
 /// Waits for an Event with this reason on the leader's pod, and returns its note.
 async fn wait_for_leader_event(ns: &Namespace, belay: &Belay, reason: &str) -> anyhow::Result<String> {
-    ns.eventually(&format!("an Event {reason}"), PATIENCE, async || {
+    ns.eventually(&format!("the leader emits a {reason} Event"), PATIENCE, async || {
         let leader = belay.leader().await?;
         let args = ["--namespace", SYSTEM, "get", "events.events.k8s.io", "-o", "json"];
         let list: Value = serde_json::from_str(&ns.cluster().kubectl(args).ok().await?)?;
         let mut events = list["items"].as_array().into_iter().flatten();
         let event = events.find(|event| event["reason"] == reason && event["regarding"]["uid"] == *leader.uid);
-        Ok(event.context("there is none")?["note"].as_str().unwrap_or_default().to_owned())
+        Ok(event.context("no such Event yet")?["note"].as_str().unwrap_or_default().to_owned())
     })
     .await
 }
@@ -102,7 +102,7 @@ fn probe_reports_a_wrong_ca_bundle() {
             // Otherwise the controller repairs the bundle immediately.
             scale(ns, belay, "controller", 0).await?;
             let others = ns.get("configmap", "kube-root-ca.crt").await?["data"]["ca.crt"].clone();
-            let others = ByteString(others.as_str().context("the cluster has a CA")?.as_bytes().to_vec());
+            let others = ByteString(others.as_str().context("no cluster CA")?.as_bytes().to_vec());
             let spoil = async |entries: &[&str]| {
                 let entries: Vec<_> = entries
                     .iter()
@@ -138,16 +138,16 @@ fn only_annotated_dry_runs_in_belays_namespace_are_probes() {
             let path = format!("/api/v1/namespaces/{namespace}/pods/belay-canary/eviction{query}");
             let request = Request::post(path).header("content-type", "application/json");
             let answer = ns.client().send(request.body(Body::from(eviction.to_string().into_bytes()))?).await?;
-            ensure!(answer.status() == StatusCode::NOT_FOUND, "{}: there is no such pod", answer.status());
+            ensure!(answer.status() == StatusCode::NOT_FOUND, "expected HTTP 404, got {}", answer.status());
             let mut warnings = answer.headers().get_all("warning").iter().filter_map(|value| value.to_str().ok());
             anyhow::Ok(warnings.any(|warning| warning.contains("reached")))
         };
         let marked = || json!({ "belay.dev/probe": "0123456789abcdef" });
         let in_body = json!({ "deleteOptions": { "dryRun": ["All"] } });
-        ensure!(ask(SYSTEM, "?dryRun=All", marked(), json!({})).await?, "it is a probe");
+        ensure!(ask(SYSTEM, "?dryRun=All", marked(), json!({})).await?, "a valid probe did not reach the canary");
         for (what, is_asked) in [
             ("a real eviction", ask(SYSTEM, "", marked(), json!({})).await?),
-            ("a dry run by its body alone", ask(SYSTEM, "", marked(), in_body).await?),
+            ("a dry run that is set only in the body", ask(SYSTEM, "", marked(), in_body).await?),
             ("a dry run without the annotation", ask(SYSTEM, "?dryRun=All", json!({}), json!({})).await?),
             ("a dry run in another namespace", ask(ns.name(), "?dryRun=All", marked(), json!({})).await?),
         ] {

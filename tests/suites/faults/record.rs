@@ -38,7 +38,7 @@ fn unrecorded_hold_is_released_after_30s_with_a_warning() {
         }
         ensure!(refused > 0.0 && let_go > 0.0, "{refused} rejected writes, {let_go} NotRecorded releases");
         for (now, before) in held(belay).await?.into_iter().zip(before) {
-            ensure!(now - before <= MOST_HOLDS, "a replica held it {} times", now - before);
+            ensure!(now - before <= MOST_HOLDS, "a replica denied the eviction {} times", now - before);
         }
         let logs = belay.logs();
         let told = logs.lines().filter(|line| line.contains("hold not recorded") && line.contains(&scene.victim.name));

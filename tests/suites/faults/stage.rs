@@ -48,7 +48,7 @@ pub(crate) fn fault(name: &str, body: impl AsyncFnOnce(&Namespace, &Belay) -> an
             }
             *installed = Some(cluster.install_belay(values()?).await?);
         }
-        let belay = installed.as_ref().context("Belay was just installed")?;
+        let belay = installed.as_ref().context("Belay is not installed")?;
         belay.wait_until_available(PATIENCE).await?;
         body(ns, belay).await
     });
@@ -81,7 +81,7 @@ pub(crate) async fn strand_controllers(ns: &Namespace, belay: &Belay, stranded: 
         return belay.wait_until_available(PATIENCE).await;
     }
     ns.eventually("no controller runs", PATIENCE, async || {
-        ensure!(belay.controller_pods().await?.iter().all(|pod| pod.node.is_empty()), "one does");
+        ensure!(belay.controller_pods().await?.iter().all(|pod| pod.node.is_empty()), "a controller is still on a node");
         Ok(())
     })
     .await
@@ -137,7 +137,7 @@ impl<'a> RevokedPermission<'a> {
         let subresource = format!("--subresource={subresource}");
         let user = format!("--as=system:serviceaccount:{SYSTEM}:{role}");
         self.ns
-            .eventually(&format!("may {role} {verb} {}: {expected}", self.resource), SOON, async || {
+            .eventually(&format!("can-i {verb} {} is {expected} for {role}", self.resource), SOON, async || {
                 // Exits with code 1 if the answer is no.
                 let answer = self.ns.kubectl(["auth", "can-i", verb, resource, &subresource, &user]).output().await?;
                 ensure!(answer.stdout().trim() == expected, "{answer}");
@@ -243,8 +243,8 @@ pub(crate) async fn metric_sum(belay: &Belay, pod: &PodInfo, name: &str, labels:
     let series = text.lines().filter(|line| line.starts_with(name) && line.contains(labels));
     series
         .map(|line| {
-            let (_, value) = line.rsplit_once(' ').with_context(|| format!("no metric: {line}"))?;
-            value.parse::<f64>().with_context(|| format!("no number: {line}"))
+            let (_, value) = line.rsplit_once(' ').with_context(|| format!("not a metric line: {line}"))?;
+            value.parse::<f64>().with_context(|| format!("the value is not a number: {line}"))
         })
         .sum()
 }

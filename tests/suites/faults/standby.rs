@@ -1,4 +1,5 @@
-//! If a webhook replica does not respond, a standby entry or a PodDisruptionBudget with `OnDoom` holds the pod.
+//! If a webhook replica does not respond, the pod is still held: by a standby webhook entry, which makes the API server
+//! call the webhook again, or by a PodDisruptionBudget while `trigger: OnDoom` starts the handover.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Kills the leader in each phase of a surge. The next leader resumes from the cluster's state, availability never
-//! drops, and the replica count is restored once.
+//! Kills the leader in each phase of a surge (the replicas that a Scale handover adds). The next leader resumes from
+//! the cluster's state, availability never drops, and the replica count is restored once.
 
 use std::time::Duration;
 
@@ -47,10 +47,10 @@ impl<'a> Surge<'a> {
     /// Waits until the surge pod exists and its readiness equals `ready`.
     async fn wait_for_surge_pod(&self, ready: bool) -> anyhow::Result<PodInfo> {
         self.ns
-            .eventually(&format!("a surge pod with ready: {ready}"), PATIENCE, async || {
+            .eventually(&format!("a surge pod exists with ready: {ready}"), PATIENCE, async || {
                 let pods = self.scene.web.pods().await?;
                 let new = pods.into_iter().find(|pod| self.scene.pods.iter().all(|known| known.uid != pod.uid));
-                let new = new.context("there is none")?;
+                let new = new.context("no surge pod yet")?;
                 ensure!(new.ready == ready, "{} is ready: {}", new.name, new.ready);
                 Ok(new)
             })
@@ -117,7 +117,7 @@ fn standby_resumes_a_surge_whose_pod_is_starting() {
         let lost = belay.leader().await?;
         belay.force_delete(&lost).await?;
         surge.ensure_completed(drain).await?;
-        ensure!(belay.leader().await?.name != lost.name, "the lost pod still leads");
+        ensure!(belay.leader().await?.name != lost.name, "the deleted pod is still the leader");
         Ok(())
     });
 }

@@ -41,7 +41,7 @@ fn drain_is_held_while_the_responding_replica_is_killed_twice() {
                 .eventually("a replica holds the eviction", SOON, async || {
                     let now = held_by(belay).await?;
                     let risen = now.into_iter().zip(&before).find(|((_, now), (_, before))| now > before);
-                    risen.map(|((replica, _), _)| replica).context("none has held it yet")
+                    risen.map(|((replica, _), _)| replica).context("no replica has denied the eviction yet")
                 })
                 .await?;
             // Kill the replica just after it responds. kubectl retries 5 s later, long after the endpoint is removed.
@@ -51,7 +51,7 @@ fn drain_is_held_while_the_responding_replica_is_killed_twice() {
         let exit = drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
         let unheld = failed_open(ns).await? - unheld;
-        ensure!(unheld == 0.0, "{unheld} tries met the dead replica before its endpoint had left: {exit}");
+        ensure!(unheld == 0.0, "{unheld} evictions failed open before the dead endpoint was removed: {exit}");
         scene.ensure_handed_over(ns).await
     });
 }
@@ -81,7 +81,7 @@ fn evictions_fail_open_only_until_the_dead_endpoint_is_removed() {
             let goal = asked.lock().len() + more;
             ns.eventually("evictions are answered", SOON, async || {
                 let count = asked.lock().len();
-                ensure!(count >= goal, "{count} of {goal}");
+                ensure!(count >= goal, "only {count} of {goal} responses");
                 Ok(())
             })
             .await
@@ -95,9 +95,9 @@ fn evictions_fail_open_only_until_the_dead_endpoint_is_removed() {
         kill_and_await(ns, belay, killed).await?;
         let left = left.at(ns).await?;
         ask(MORE_AT_ONCE);
-        ns.eventually("the replica that is back is asked", SOON, async || {
+        ns.eventually("the restarted replica receives requests", SOON, async || {
             let dry_runs = metric_sum(belay, killed, "belay_eviction_reviews_total", "reason=\"DryRun\"").await?;
-            ensure!(dry_runs >= 100.0, "{dry_runs} times");
+            ensure!(dry_runs >= 100.0, "only {dry_runs} dry runs so far");
             Ok(())
         })
         .await?;
@@ -107,10 +107,10 @@ fn evictions_fail_open_only_until_the_dead_endpoint_is_removed() {
         let unheld: Vec<_> = asked.iter().filter(|one| one.answer != Answer::WouldHold).collect();
         let meanwhile = asked.iter().filter(|one| one.begun >= at && one.begun < left).count();
         let window = left.duration_since(at);
-        eprintln!("{meanwhile} evictions asked for in the {window:.0?} between death and leaving; unheld: {unheld:?}");
+        eprintln!("{meanwhile} evictions in the {window:.0?} between kill and endpoint removal; not held: {unheld:?}");
         let wrong: Vec<_> =
             unheld.iter().filter(|one| one.begun < at - TOLERANCE || one.begun > left + TOLERANCE).collect();
-        ensure!(wrong.is_empty(), "unheld with the endpoint gone: {wrong:?}");
+        ensure!(wrong.is_empty(), "evictions were not held although no dead endpoint was listed: {wrong:?}");
         ensure!(restarts(ns, "web").await? == 0, "a dry run restarted the Deployment");
         Ok(())
     });
@@ -143,7 +143,7 @@ pub(crate) async fn kill_and_await(ns: &Namespace, belay: &Belay, replica: &PodI
     };
     let (before, _) = starts().await?;
     belay.kill(replica)?;
-    ns.eventually(&format!("{} is back", replica.name), SOON, async || {
+    ns.eventually(&format!("{} has restarted and is Ready", replica.name), SOON, async || {
         let (count, ready) = starts().await?;
         ensure!(count > before && ready, "{count} restarts, ready: {ready}");
         Ok(())
@@ -166,7 +166,7 @@ pub(crate) async fn failed_open(ns: &Namespace) -> anyhow::Result<f64> {
     let text = ns.client().request_text(Request::get("/metrics").body(Vec::new())?).await?;
     let line = text.lines().find(|line| line.starts_with(FAILED_OPEN));
     let Some(line) = line else { return Ok(0.0) };
-    line.rsplit(' ').next().unwrap_or_default().parse().with_context(|| format!("no metric: {line}"))
+    line.rsplit(' ').next().unwrap_or_default().parse().with_context(|| format!("not a metric line: {line}"))
 }
 
 /// A watch for the time at which a pod's endpoint is removed from its Service.
@@ -188,7 +188,7 @@ impl EndpointRemoval {
                 let port = slice.ports.iter().flatten().find_map(|port| port.name.clone()).unwrap_or_default();
                 let all = endpoints::from_slices(std::iter::once(&slice), &port);
                 if !all.iter().any(|endpoint| endpoint.pod == name && endpoint.ready) {
-                    tracing::debug!(slice = slice.name_any(), "the endpoint has left");
+                    tracing::debug!(slice = slice.name_any(), "the endpoint was removed");
                     found.lock().get_or_insert_with(Instant::now);
                 }
             }
@@ -197,7 +197,7 @@ impl EndpointRemoval {
     }
 
     async fn at(&self, ns: &Namespace) -> anyhow::Result<Instant> {
-        ns.eventually("the endpoint leaves", SOON, async || self.at.lock().context("it has not left")).await
+        ns.eventually("the endpoint is removed", SOON, async || self.at.lock().context("it is still listed")).await
     }
 }
 

@@ -129,10 +129,10 @@ fn new_nodes_match_the_predicted_template_and_count() {
             let carried = daemon_set_pods(ns, &name).await?;
             ensure!(carried == expected, "{name} has {carried:#?}\nexpected {expected:#?}");
             let left = CPUS * 1000 - carried.values().map(|taken| taken.cpu).sum::<i64>();
-            ensure!(milli(&template["free"]["cpu"]) == left, "{left}m are left: {template:#}");
+            ensure!(milli(&template["free"]["cpu"]) == left, "the node has {left}m CPU free: {template:#}");
             let fit = belay_json(ns, &["fit"], "").await?;
             let lacking = fit["freshNodes"][0]["count"].as_u64().unwrap_or_default();
-            ensure!(lacking == 3 - come as u64, "with {come} of the nodes: {fit:#}");
+            ensure!(lacking == 3 - come as u64, "after adding {come} nodes: {fit:#}");
         }
         Ok(())
     });

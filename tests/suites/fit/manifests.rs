@@ -42,13 +42,13 @@ async fn ensure_missing_permissions_are_reported(ns: &Namespace, pod: &str) -> a
         ns.kubectl(command.split(' ')).ok().await?;
     }
     let (json, words) =
-        ns.eventually("dev to be authorized", SOON, async || explained(ns, pod, &["--as=dev"]).await).await?;
+        ns.eventually("the user dev is authorized", SOON, async || explained(ns, pod, &["--as=dev"]).await).await?;
     ensure!(json.get("fit").is_none() && items(&json["removers"]).count() > 0, "{json:#}");
     let why: Vec<_> = words.lines().filter(|line| line.starts_with("Not read: where the pod would fit")).collect();
     ensure!(matches!(*why, [line] if line.contains("nodes is forbidden")), "{words}");
 
     let fit = ns
-        .eventually("operator to be authorized", SOON, async || belay_json(ns, &["fit", "--as=operator"], "").await)
+        .eventually("the user operator is authorized", SOON, async || belay_json(ns, &["fit", "--as=operator"], "").await)
         .await?;
     let slices = items(&fit["unread"]).find(|unread| unread["kind"] == "ResourceSlice");
     ensure!(slices.is_some_and(|unread| text(&unread["message"]).contains("is forbidden")), "{fit:#}");

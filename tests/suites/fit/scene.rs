@@ -45,7 +45,7 @@ pub(crate) fn documents(objects: &[Value]) -> String {
     objects.iter().map(Value::to_string).collect::<Vec<_>>().join("\n---\n")
 }
 
-/// Returns a ResourceClaimTemplate for one GPU, with `more` merged into its request.
+/// Returns a ResourceClaimTemplate for one GPU, with `overrides` merged into its request.
 pub(crate) fn claim_template(name: &str, more: &Value) -> Value {
     let mut exactly = json!({"deviceClassName": GPU});
     merge(&mut exactly, more);
@@ -53,8 +53,8 @@ pub(crate) fn claim_template(name: &str, more: &Value) -> Value {
         "spec": {"spec": {"devices": {"requests": [{"name": "card", "exactly": exactly}]}}}})
 }
 
-/// Returns a Deployment, or a DaemonSet if `replicas` is `None`. Its pods use the claim template `claim`, and `more`
-/// is merged into their spec.
+/// Returns a Deployment, or a DaemonSet if `replicas` is `None`. Its pods use the ResourceClaimTemplate `claim`, and
+/// `overrides` is merged into their spec.
 pub(crate) fn workload(name: &str, replicas: Option<usize>, claim: &str, more: &Value) -> Value {
     let keys = ["test.belay.dev/namespace"].into_iter().chain(replicas.is_none().then_some(STARTING));
     let mut pod = json!({
@@ -82,15 +82,15 @@ pub(crate) async fn node(ns: &Namespace, daemons: usize) -> anyhow::Result<Strin
         "spec": {"taints": taints},
         "status": {"capacity": {"cpu": CPUS.to_string(), "memory": "16Gi", "pods": "20"}},
     });
-    let name = ns.nodes_with(1, &machine).await?.pop().context("no node came")?;
+    let name = ns.nodes_with(1, &machine).await?.pop().context("no node was created")?;
     let device = |number| json!({"name": format!("gpu-{number}"), "capacity": {"memory": {"value": "80Gi"}}});
     let slice = json!({"apiVersion": "resource.k8s.io/v1", "kind": "ResourceSlice", "metadata": {"name": name}, "spec": {
         "driver": DRIVER, "nodeName": name, "pool": {"name": name, "generation": 1, "resourceSliceCount": 1},
         "devices": (0..GPUS).map(device).collect::<Vec<_>>()}});
     ns.apply(&slice.to_string()).await?;
-    ns.eventually(&format!("{daemons} DaemonSet pods on {name}"), SOON, async || {
+    ns.eventually(&format!("{name} has {daemons} DaemonSet pods"), SOON, async || {
         let there = ns.pods("").await?.into_iter().filter(|pod| pod.node == name).count();
-        ensure!(there >= daemons, "there are {there}");
+        ensure!(there >= daemons, "the node has only {there} pods");
         Ok(())
     })
     .await?;
@@ -105,7 +105,7 @@ pub(crate) async fn settled(
     app: &str,
     (running, refused): (usize, usize),
 ) -> anyhow::Result<(BTreeMap<String, usize>, Vec<String>)> {
-    ns.eventually(&format!("{running} pods of {app} to run and {refused} to be unschedulable"), SOON, async || {
+    ns.eventually(&format!("{running} pods of {app} run and {refused} are unschedulable"), SOON, async || {
         let (mut nodes, mut pending) = (BTreeMap::new(), Vec::new());
         for pod in ns.pods(&format!("app={app}")).await? {
             let mut conditions = pod.pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
@@ -115,7 +115,7 @@ pub(crate) async fn settled(
                 pending.push(pod.name);
             }
         }
-        ensure!((nodes.values().sum(), pending.len()) == (running, refused), "{nodes:?} and {pending:?}");
+        ensure!((nodes.values().sum(), pending.len()) == (running, refused), "running: {nodes:?}, pending: {pending:?}");
         Ok((nodes, pending))
     })
     .await
@@ -166,5 +166,5 @@ pub(crate) async fn belay(ns: &Namespace, args: &[&str], input: &str) -> anyhow:
 pub(crate) async fn belay_json(ns: &Namespace, args: &[&str], input: &str) -> anyhow::Result<Value> {
     let exit = belay(ns, &[args, &["-o", "json"]].concat(), input).await?;
     ensure!(exit.success(), "{exit}");
-    serde_json::from_str(&exit.stdout()).with_context(|| format!("no JSON: {exit}"))
+    serde_json::from_str(&exit.stdout()).with_context(|| format!("the output is not JSON: {exit}"))
 }
