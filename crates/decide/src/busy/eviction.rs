@@ -2,7 +2,8 @@
 //!
 //! It protects pods from eviction clients that do not read hints. A busy pod is held based on the cache. An idle pod is
 //! checked again with a live read, because a job may have just been assigned. Each webhook replica computes the
-//! deadline itself, as the earliest of those given by the EvictionHold, the pod and the replica's memory.
+//! deadline itself, as the earliest of those given by the EvictionHold, the pod and the replica's memory. To *retire*
+//! an idle pod is to delete its owner (`onIdle: DeleteOwner`).
 //!
 //! # Held evictions
 //!

@@ -307,7 +307,7 @@ fn ordered(args: Vec<Cow<'_, dyn Val>>) -> Result<Cow<'_, dyn Val>, ExecutionErr
     Ok(keys.map_or(range, |keys| Cow::<dyn Val>::Owned(Box::new(CelList::from(keys)))))
 }
 
-/// Returns whether `json` is within the size limits, and subtracts its number of values from `room`.
+/// Returns whether `json` is within the size limits, and subtracts its number of values from `remaining_values`.
 fn fits(json: &Json, room: &mut usize) -> bool {
     let Some(left) = room.checked_sub(1) else { return false };
     *room = left;

@@ -1,4 +1,4 @@
-//! The labels and annotations that tell other systems whether a pod can be removed.
+//! *Hints* are the labels and annotations that tell other systems whether a pod can be removed.
 //!
 //! Each system reads its own key. `docs/reference/annotations.md` lists them, and a test checks the exact values.
 //! `cluster.x-k8s.io/drain: skip` is omitted on purpose: it makes Cluster API remove the machine *without* waiting for

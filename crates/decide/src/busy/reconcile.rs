@@ -1,7 +1,7 @@
 //! Reconciles the hints and holds of one pod.
 //!
-//! Each reconcile starts from the stored objects. Only the debounce and the count of removed keys are kept in memory.
-//! Losing them costs a few seconds or three writes.
+//! Each reconcile starts from the stored objects. Only the *debounce* (the wait before an idle pod loses its busy
+//! hints) and the count of removed keys are kept in memory. Losing them costs a few seconds or three writes.
 //!
 //! # Events
 //!
@@ -73,8 +73,8 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// Returns the memory to store if the pod's patch was not applied. `before` is the previous memory. The keys that
-    /// the patch would have restored are still missing, and must not be counted as removed again.
+    /// Returns the memory to store if the pod's patch was not applied. `previous` is the memory before this reconcile.
+    /// The keys that the patch would have restored are still missing, and must not be counted as removed again.
     pub fn after_failed_patch(self, before: Option<&Self>) -> Option<Self> {
         let before = before.filter(|before| before.uid == self.uid);
         let removals = before.map(|before| before.removals.clone()).unwrap_or_default();
@@ -219,7 +219,7 @@ fn hint_state(
         HintState::Busy(since) | HintState::Overdue(since) if noted != Some(since) => Some(since),
         _ => None,
     };
-    // With the deletion cost hint, each job causes a write anyway.
+    // Rate-limit busy-since updates, unless the deletion cost hint is enabled: then each job causes a write anyway.
     let Some(noted) = noted.filter(|_| memory.busy_since.is_some() && !rule.spec.hints.deletion_cost) else {
         return hint_state;
     };
@@ -244,7 +244,8 @@ fn plan_hint_patch(
     let (mut desired, changes_at) = hints::desired(&rule.spec.hints, hint_state, now);
     plan.wake(changes_at);
     let record = Record::parse(pod.managed.as_deref());
-    // Only autoscalers need the debounce. A scale-down follows a job's end within seconds and always deletes some pod.
+    // Remove the deletion cost without the debounce, which only node autoscalers need. A ReplicaSet scale-down follows
+    // a job's end within seconds, and always deletes some pod.
     if memory.idle_since.is_some() {
         desired.entry(Key::annotation(DELETION_COST)).and_modify(|cost| *cost = None);
     }

@@ -134,7 +134,7 @@ impl Scene {
         self.owner.as_mut().expect("the scene has an owner").object = json!({"status": {"phase": phase}});
     }
 
-    /// Returns the scene after applying `bend` to it.
+    /// Returns the scene after applying `modify` to it.
     pub(crate) fn with(mut self, bend: impl FnOnce(&mut Self)) -> Self {
         bend(&mut self);
         self

@@ -118,13 +118,13 @@ fn completes_if_hold_cannot_be_created_for_30_seconds() {
         ("since activation", active(), None, 30, true),
         ("since the last report", reported(100, "starting"), None, 129, false),
         ("since the last report", reported(100, "starting"), None, 130, true),
-        ("since the hold before it ended", active(), Some(&retaken), 59, false),
-        ("since the hold before it ended", active(), Some(&retaken), 60, true),
+        ("since the previous hold ended", active(), Some(&retaken), 59, false),
+        ("since the previous hold ended", active(), Some(&retaken), 60, true),
     ];
     for (name, eviction, hold, now, ends) in table {
         let holds: Vec<&HoldView> = hold.into_iter().collect();
         let plan = run_responder(&eviction, &holds, Some(&held()), after(now));
-        assert_eq!(words(&plan), [[format!("{VICTIM}: hold, EvictionRequest")]], "{name}: it is tried first");
+        assert_eq!(words(&plan), [[format!("{VICTIM}: hold, EvictionRequest")]], "{name}: creation is tried first");
         let completed = match plan.fallback.as_slice() {
             [Action::Respond { report, .. }] => report.completed,
             _ => None,
@@ -138,10 +138,10 @@ fn progress_is_reported_at_most_every_20_seconds() {
     let hold = active_hold("replacement web-58c6-y is starting");
     let table = [
         ("nothing reported yet", active(), 3, Some(3), 123),
-        ("changed, too soon", reported(3, "restarting"), 22, None, 23),
-        ("changed, in time", reported(3, "restarting"), 23, Some(23), 143),
-        ("the same, too soon", reported(3, "replacement web-58c6-y is starting"), 122, None, 123),
-        ("the same, in time", reported(3, "replacement web-58c6-y is starting"), 123, Some(123), 243),
+        ("changed, before 20 s", reported(3, "restarting"), 22, None, 23),
+        ("changed, after 20 s", reported(3, "restarting"), 23, Some(23), 143),
+        ("unchanged, no heartbeat due", reported(3, "replacement web-58c6-y is starting"), 122, None, 123),
+        ("unchanged, heartbeat due", reported(3, "replacement web-58c6-y is starting"), 123, Some(123), 243),
     ];
     for (name, eviction, now, heartbeat, wake) in table {
         let plan = run_responder(&eviction, &[&hold], None, after(now));
@@ -172,7 +172,7 @@ fn release_reports_completion_with_outcome() {
     for outcome in [Outcome::HandedOver, Outcome::Expired, Outcome::NotNeeded, Outcome::JobEnded] {
         let hold = released(outcome);
         let eviction = reported(29, "replacement web-58c6-y is starting");
-        assert!(run_responder(&eviction, &[&hold], None, after(30)).needs_answer, "another hold may be due after it");
+        assert!(run_responder(&eviction, &[&hold], None, after(30)).needs_answer, "the pod may need another hold");
         let plan = run_responder(&eviction, &[&hold], Some(&asked), after(30));
         let report = report(&plan);
         assert_eq!((report.completed, report.heartbeat, report.expected), (Some(after(30)), None, None));
@@ -222,10 +222,10 @@ fn reports_only_while_active() {
     };
     let table = [
         ("not a responder", bent(|eviction| eviction.state = None)),
-        ("not yet", bent(|eviction| eviction.state = Some(State::Inactive))),
-        ("too late", bent(|eviction| eviction.state = Some(State::Interrupted))),
-        ("cancelled", bent(|eviction| eviction.state = Some(State::Canceled))),
-        ("over", bent(|eviction| eviction.state = Some(State::Completed))),
+        ("Belay is not activated yet", bent(|eviction| eviction.state = Some(State::Inactive))),
+        ("Belay was interrupted", bent(|eviction| eviction.state = Some(State::Interrupted))),
+        ("the eviction was canceled", bent(|eviction| eviction.state = Some(State::Canceled))),
+        ("Belay has completed", bent(|eviction| eviction.state = Some(State::Completed))),
         ("completion reported", bent(|eviction| eviction.reported.completed = Some(START))),
         ("failed", bent(|eviction| eviction.failed = true)),
         ("evicted", bent(|eviction| eviction.evicted = true)),
@@ -306,15 +306,15 @@ fn last_request_is_refreshed_while_eviction_is_requested() {
     let mut completed = released(Outcome::HandedOver);
     completed.status.phase = Phase::Completed;
     let table = [
-        ("just asked", active(), active_hold("starting"), true, 119, 0),
-        ("asked a while ago", active(), active_hold("starting"), true, 120, 1),
-        ("noted", active(), noted.clone(), true, 219, 0),
-        ("noted a while ago", active(), noted, true, 220, 1),
-        ("nothing was done yet", active(), active_hold("starting"), false, 500, 0),
-        ("released, and still there", turned_to_others, released(Outcome::HandedOver), true, 500, 1),
-        ("cancelled", cancelled, active_hold("starting"), true, 500, 0),
-        ("evicted", evicted, released(Outcome::HandedOver), true, 500, 0),
-        ("gone", active(), completed, true, 500, 0),
+        ("the hold was created recently", active(), active_hold("starting"), true, 119, 0),
+        ("the hold was created two minutes ago", active(), active_hold("starting"), true, 120, 1),
+        ("the hold was refreshed recently", active(), noted.clone(), true, 219, 0),
+        ("the hold was refreshed two minutes ago", active(), noted, true, 220, 1),
+        ("the handover has not started", active(), active_hold("starting"), false, 500, 0),
+        ("the pod is released and still exists", turned_to_others, released(Outcome::HandedOver), true, 500, 1),
+        ("the eviction was canceled", cancelled, active_hold("starting"), true, 500, 0),
+        ("the pod was evicted", evicted, released(Outcome::HandedOver), true, 500, 0),
+        ("the hold is completed", active(), completed, true, 500, 0),
     ];
     for (name, eviction, hold, begun, seconds, expected) in table {
         assert_eq!(look(&eviction, &hold, begun, seconds), expected, "{name}");
@@ -334,14 +334,14 @@ fn withdrawn_request_deletes_unstarted_hold() {
         hold
     };
     let table: [(&str, Option<&EvictionView>, HoldView, bool, bool); 10] = [
-        ("cancelled", Some(&cancelled), ours.clone(), false, true),
-        ("failed", Some(&failed), ours.clone(), false, true),
-        ("gone", None, ours.clone(), false, true),
-        ("of another pod", Some(&of_another), ours.clone(), false, true),
-        ("wanted", Some(&active()), ours.clone(), false, false),
+        ("the Eviction was canceled", Some(&cancelled), ours.clone(), false, true),
+        ("the Eviction failed", Some(&failed), ours.clone(), false, true),
+        ("the Eviction was deleted", None, ours.clone(), false, true),
+        ("the Eviction is for another pod", Some(&of_another), ours.clone(), false, true),
+        ("the Eviction is still requested", Some(&active()), ours.clone(), false, false),
         ("interrupted; later responders call the webhook", Some(&passed_over), ours.clone(), false, false),
-        ("begun", Some(&cancelled), ours.clone(), true, false),
-        ("released", Some(&cancelled), released(Outcome::HandedOver), false, false),
+        ("the handover has started", Some(&cancelled), ours.clone(), true, false),
+        ("the hold is released", Some(&cancelled), released(Outcome::HandedOver), false, false),
         (
             "also requested by another client",
             Some(&cancelled),
@@ -349,7 +349,7 @@ fn withdrawn_request_deletes_unstarted_hold() {
             false,
             false,
         ),
-        ("begun by a drain", Some(&cancelled), bent(|hold| hold.spec.trigger = HoldTrigger::Eviction), false, false),
+        ("a drain's hold", Some(&cancelled), bent(|hold| hold.spec.trigger = HoldTrigger::Eviction), false, false),
     ];
     for (name, eviction, hold, begun, expected) in table {
         let evictions: Vec<_> = eviction.into_iter().collect();

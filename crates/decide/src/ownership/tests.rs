@@ -312,7 +312,7 @@ proptest! {
         let mut then = there.clone();
         for (key, value) in &outcome.changes {
             prop_assert!(holder(&record, key, there.get(key).map(String::as_str)) != Holder::Other, "{key}");
-            prop_assert_ne!(there.get(key), value.as_ref(), "a change changes something");
+            prop_assert_ne!(there.get(key), value.as_ref(), "the change has no effect");
             match value {
                 Some(value) => drop(then.insert(key.clone(), value.clone())),
                 None => drop(then.remove(key)),

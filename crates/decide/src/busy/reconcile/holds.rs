@@ -33,8 +33,8 @@ use crate::busy::state::{OwnerLookup, StateInputs, Verdict, saturating_add};
 use crate::view::hold::{HoldReason, HoldStatus, HoldView, Outcome, Phase};
 use crate::view::{GroupKind, ObjectRef};
 
-/// How long to keep the hold of an existing pod that no rule selects. At first, one watch may only be behind another.
-/// After this time, the pod's labels or the rules must have changed.
+/// How long to keep the hold of an existing pod that no rule selects. At first, the rule's pod watch may only be
+/// lagging behind the watch of all pods. After this time, the pod's labels or the rules must have changed.
 const UNGOVERNED_GRACE: SignedDuration = SignedDuration::from_mins(5);
 
 /// The pod's rule, state inputs, evaluated state and memory.

@@ -77,7 +77,7 @@ fn pod_that_needs_no_hints_gets_none() {
     for (name, scene) in [
         ("a static pod's mirror", new("Busy").with(|scene| scene.pod.mirror = true)),
         // The controller determines whose record it is.
-        ("a record is there already", new("Busy").with(|scene| scene.pod.managed = Some("{}".into()))),
+        ("the pod already has a record", new("Busy").with(|scene| scene.pod.managed = Some("{}".into()))),
         (
             "no hint is enabled for idle pods",
             new("Idle").with(|scene| scene.rule.hints.cluster_autoscaler = crate::busy::AutoscalerHint::None),

@@ -225,7 +225,7 @@ fn the_deepest_expression_needs_little_stack() {
     }
     let evaluate = move || {
         for text in texts {
-            let expression = Expression::compile(&text, &["pod"]).expect("it was accepted before");
+            let expression = Expression::compile(&text, &["pod"]).expect("the expression compiled earlier");
             let _ = expression.evaluate(&Inputs { pod: &pod, owner: None, linked: &[], now: START });
         }
     };

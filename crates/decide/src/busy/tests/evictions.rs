@@ -106,7 +106,7 @@ impl Case {
 
     #[track_caller]
     fn held(&self) -> Held {
-        self.decision().answer.held().cloned().expect("it is held")
+        self.decision().answer.held().cloned().expect("the eviction should be held")
     }
 }
 
@@ -239,10 +239,10 @@ fn unprotected_pod_is_allowed_without_storing_state() {
     let busy = || Case::of(Scene::busy_for(60));
     for (name, case, reason) in [
         ("the client meant another pod of that name", busy().with(|case| case.uid = Some("pod-0")), "UidMismatch"),
-        ("it is being deleted", busy().with(|case| case.scene.pod.terminating = true), "Terminating"),
-        ("it succeeded", busy().with(|case| case.scene.pod.phase = PodPhase::Succeeded), "Finished"),
-        ("it failed", busy().with(|case| case.scene.pod.phase = PodPhase::Failed), "Finished"),
-        ("it is bound to no node", busy().with(|case| case.scene.pod.node = None), "Pending"),
+        ("the pod is terminating", busy().with(|case| case.scene.pod.terminating = true), "Terminating"),
+        ("the pod succeeded", busy().with(|case| case.scene.pod.phase = PodPhase::Succeeded), "Finished"),
+        ("the pod failed", busy().with(|case| case.scene.pod.phase = PodPhase::Failed), "Finished"),
+        ("the pod has no node", busy().with(|case| case.scene.pod.node = None), "Pending"),
         ("the client is ignored", busy().with(|case| case.evictor = "vpa-updater"), "IgnoredEvictor"),
     ] {
         let decision = case.decision();
@@ -325,7 +325,7 @@ fn first_hold_is_remembered_and_recorded() {
         let mut expected = hold(reason, after(0)).spec;
         expected.deadline = after(deadline);
         assert_eq!(decision.record, Some(expected), "{reason:?}");
-        let memory = decision.memory.expect("it is remembered");
+        let memory = decision.memory.expect("the replica should remember the hold");
         assert_eq!((memory.first_request, memory.released), (moment(0, 10_000), false));
     }
     // If the rule has no owner, the hold's workload is the pod's controller, or empty.
@@ -362,7 +362,7 @@ fn pod_is_retired_after_long_busy_hold() {
             case.read = ReadSource::Live;
         });
         assert_eq!(case.request_eviction(false), "hold OwnerRetiring", "{before}");
-        let spec = case.decision().record.expect("it is to be recorded");
+        let spec = case.decision().record.expect("the decision should create an EvictionHold");
         assert_eq!((spec.reason, spec.requested_at), (HoldReason::Retire, after(600)), "{before}");
         let mut case = case.after(10);
         assert_eq!(case.request_eviction(true), "hold OwnerRetiring", "{before}");

@@ -73,7 +73,7 @@ fn activating_hold_emits_event() {
     );
     assert_eq!(status(&scene).message, "the pod is busy (busy rule worker, states[1])");
     assert_eq!(format_plan(&scene.plan()), NOTHING);
-    assert!(scene.plan().wake_at <= Some(after(6 * 3600)), "its deadline is not missed");
+    assert!(scene.plan().wake_at <= Some(after(6 * 3600)), "the hold must be requeued by its deadline");
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn hold_status_shows_pod_state() {
         let words = format_plan(&scene.reconcile_once());
         assert!(words.contains(&vec![format!("{BUSY}: Active {reason}")]), "{phase}: {words:?}");
         assert_eq!(status(&scene).message, message);
-        assert_eq!(format_plan(&scene.plan()), NOTHING, "{phase}, once");
+        assert_eq!(format_plan(&scene.plan()), NOTHING, "{phase}: a second reconcile writes nothing");
         if phase == "Done" {
             break;
         }
@@ -173,7 +173,7 @@ fn hold_of_deleted_pod_completes_with_outcome() {
             scene.holds = vec![hold.clone()];
         });
         let words = format_plan(&successor.at(100).plan());
-        assert_eq!(words, [[format!("{}: Completed {}", hold.name, expected.as_str())]], "{name}, with a successor");
+        assert_eq!(words, [[format!("{}: Completed {}", hold.name, expected.as_str())]], "{name}, pod recreated");
     }
 }
 
@@ -211,7 +211,7 @@ fn hold_is_deleted_after_an_idle_minute() {
     let mut scene = scene.at(60);
     scene.settle();
     assert!(scene.holds.is_empty());
-    assert_eq!((scene.memory.clone(), scene.plan().wake_at), (None, None), "and nothing is left to wait for");
+    assert_eq!((scene.memory.clone(), scene.plan().wake_at), (None, None), "no memory or requeue should remain");
 }
 
 #[test]
@@ -323,7 +323,7 @@ fn shared_or_terminating_owner_is_not_deleted() {
         };
         reconcile(&input, None)
     };
-    assert_eq!(format_plan(&plan(1)), NOTHING, "the others may be busy");
+    assert_eq!(format_plan(&plan(1)), NOTHING, "the owner's other pods may be busy");
     assert!(format_plan(&plan(0)).concat().iter().any(|word| word.ends_with(": delete")));
     let going = retired().with(|scene| scene.owner.as_mut().expect("the owner").terminating = true);
     assert_eq!(format_plan(&going.plan()), [[format!("{RETIRE}: Active OwnerRetiring")]], "already being deleted");
@@ -435,8 +435,8 @@ fn only_the_actual_owner_is_deleted() {
         ("another object of the kind", (|scene| scene.holds[0].spec.workload.uid = "runner-2".into()) as Bend),
         ("another kind", |scene| scene.holds[0].spec.workload.kind = "RunnerSet".into()),
         ("another group", |scene| scene.holds[0].spec.workload.group = "apps".into()),
-        ("nothing", |scene| scene.holds[0].spec.workload = crate::view::hold::WorkloadRef::default()),
-        ("its owner is not there", |scene| scene.owner = None),
+        ("the hold has no workload", |scene| scene.holds[0].spec.workload = crate::view::hold::WorkloadRef::default()),
+        ("the pod's owner is missing", |scene| scene.owner = None),
         ("a cluster-scoped owner", |scene| scene.owner.as_mut().unwrap().namespace = "".into()),
     ] {
         let scene = retired().with(bend);

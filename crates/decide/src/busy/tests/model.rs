@@ -165,7 +165,7 @@ impl World {
         bump(&mut self.pod);
     }
 
-    /// Recreates the pod with the same name and `own` in its create request. The webhook adds the initial hints.
+    /// Recreates the pod with the same name and `user_hint` in its create request. The webhook adds the initial hints.
     fn recreate(&mut self, own: Option<(Key, &str)>, lag: Lag) {
         self.counter += 1;
         let owner = self.replicas[0].cache.read(&self.history, lag).owner;

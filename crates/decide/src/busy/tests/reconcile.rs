@@ -113,13 +113,13 @@ fn busy_is_immediate_and_idle_is_debounced() {
     let mut scene = scene.at(114);
     assert_eq!(wakes_in(&scene, &scene.plan()), Some(1));
     scene.reconcile_once();
-    assert_eq!(scene.marks(), busy("2026-11-30T14:00:00Z"), "still");
+    assert_eq!(scene.marks(), busy("2026-11-30T14:00:00Z"), "the debounce has not ended yet");
     let mut scene = scene.at(115);
     scene.reconcile_once();
     assert_eq!(scene.marks(), FREE);
     assert_quiet(&scene);
     scene.reconcile_once();
-    assert_eq!((scene.memory.clone(), scene.plan().wake_at), (None, None), "nothing to remember, nothing to wait for");
+    assert_eq!((scene.memory.clone(), scene.plan().wake_at), (None, None), "no memory or requeue should remain");
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn recreated_pod_does_not_inherit_memory() {
 fn busy_since_before_pod_creation_is_ignored() {
     let mut scene = Scene::busy_for(8 * 3600).with(|scene| scene.pod.created = after(-10));
     scene.reconcile_once();
-    assert_eq!(scene.marks(), busy("2026-11-30T14:00:00Z"), "busy since now, and not for too long");
+    assert_eq!(scene.marks(), busy("2026-11-30T14:00:00Z"), "busy-since is reset to now, so the pod is not overdue");
     assert_quiet(&scene);
     // The webhook's clock can be slightly behind the API server's.
     let mut scene = Scene::busy_for(60).with(|scene| scene.pod.created = after(0));
@@ -343,7 +343,7 @@ fn on_completion_follows_after_a_minute_and_ends_with_the_job() {
     let plan = scene.reconcile_once();
     assert_eq!(format_plan(&plan), [["w: patch"]]);
     assert_eq!(scene.mark(&key(SAFE_TO_EVICT)), Some(on_completion));
-    assert_eq!(wakes_in(&scene, &scene.plan()), Some(6 * 3600 - 60), "for maxBusy");
+    assert_eq!(wakes_in(&scene, &scene.plan()), Some(6 * 3600 - 60), "the pod is requeued for maxBusy");
     assert_quiet(&scene);
     // The value survives a debounce and does not revert to "false" afterwards.
     scene.set_owner_phase("Idle");

@@ -146,7 +146,7 @@ fn duplicate_rule_names_are_rejected() {
         Rule::compile_all(specs).map(|rules| rules.into_iter().map(|rule| rule.spec.name).collect::<Vec<_>>())
     };
     assert_eq!(rules(&[]), Ok(Vec::new()));
-    assert_eq!(rules(&["b", "a", "c"]), Ok(vec!["b".into(), "a".into(), "c".into()]), "in their order");
+    assert_eq!(rules(&["b", "a", "c"]), Ok(vec!["b".into(), "a".into(), "c".into()]), "the order is preserved");
     assert_eq!(rules(&["a", "b", "a"]), Err(RuleError::Duplicate("a".into())));
     assert_eq!(RuleError::Duplicate("a".into()).to_string(), "duplicate rule name \"a\"");
     // The first invalid rule is reported.

@@ -147,7 +147,7 @@ fn rule_that_reads_now_is_reevaluated() {
     assert_eq!(
         timed(&[(State::Busy, "pod.absent"), (State::Done, "now == now")]),
         Some(after(30)),
-        "also when it fails"
+        "the state is also reevaluated if an expression fails"
     );
     assert_eq!(timed(&[(State::Busy, "false"), (State::Done, "now != now")]), Some(after(30)));
     assert_eq!(timed(&[(State::Busy, "false")]), None);
@@ -181,8 +181,8 @@ fn job_written_before_pod_creation_is_ignored() {
         ("written long before", 0, Some(-86_400), State::Idle),
         ("write time unknown", 0, None, State::Busy),
         // In the create request, the creation time comes from a clock with sub-second precision.
-        ("in the create, the same second", 900, Some(0), State::Busy),
-        ("in the create, the second before", 900, Some(-1), State::Idle),
+        ("create request, written in the same second", 900, Some(0), State::Busy),
+        ("create request, written in the second before", 900, Some(-1), State::Idle),
     ] {
         assert_eq!(scene(created, written).evaluate_state().state, state, "{name}");
     }
@@ -230,21 +230,21 @@ fn new_runner_is_starting_until_its_job_appears() {
     for (name, object, ready, state) in [
         ("just created", fresh(), 0, State::Starting),
         (
-            "not ready though its pod is",
+            "the runner is not ready although its pod is",
             json!({"metadata": {}, "status": {"phase": "Pending", "ready": false}}),
             600,
             State::Starting,
         ),
-        ("ready for a moment", status(json!({})), 89, State::Starting),
-        ("no job came", status(json!({})), 90, State::Idle),
-        ("a job came at once, before 0.13", status(json!({"jobRequestId": 1, "workflowRunId": 2})), 5, State::Busy),
+        ("no job within startupGrace", status(json!({})), 89, State::Starting),
+        ("no job after startupGrace", status(json!({})), 90, State::Idle),
+        ("an immediate job, ARC before 0.13", status(json!({"jobRequestId": 1, "workflowRunId": 2})), 5, State::Busy),
         (
-            "a job came late, from 0.13 on",
+            "a late job, ARC 0.13 and later",
             status(json!({"jobId": "a", "jobRequestId": 1, "workflowRunId": 2})),
             600,
             State::Busy,
         ),
-        ("it is over", json!({"metadata": {}, "status": {"phase": "Succeeded", "jobId": "a"}}), 600, State::Done),
+        ("the job ended", json!({"metadata": {}, "status": {"phase": "Succeeded", "jobId": "a"}}), 600, State::Done),
     ] {
         assert_eq!(runner(object, ready), state, "{name}");
     }

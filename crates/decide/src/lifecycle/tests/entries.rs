@@ -19,9 +19,9 @@ fn entry_is_added_only_if_allowed() {
         ("an empty list", Some(json!([])), None, Some("/spec/evictionResponders/-")),
         ("nine others", Some(others(9)), None, Some("/spec/evictionResponders/-")),
         ("ten others", Some(others(10)), None, None),
-        ("ours, with another priority", Some(json!([{ "name": RESPONDER, "priority": 5000 }])), None, None),
-        ("a pod of a group", None, Some(json!({ "podGroupName": "g" })), None),
-        ("a shape that the API refuses", Some(json!({ "name": RESPONDER })), None, None),
+        ("Belay, with another priority", Some(json!([{ "name": RESPONDER, "priority": 5000 }])), None, None),
+        ("a pod in a PodGroup", None, Some(json!({ "podGroupName": "g" })), None),
+        ("the responders are not a list", Some(json!({ "name": RESPONDER })), None, None),
     ];
     for (name, responders, group, expected) in table {
         let add = entry(responders.as_ref(), group.as_ref());

@@ -105,7 +105,7 @@ fn released_eviction_hold_allows_eviction() {
         });
         assert_eq!(case.request_eviction(true), "allow Released");
         case.scene.holds.clear();
-        assert_eq!(case.request_eviction(true), "allow Released", "and this replica remembers");
+        assert_eq!(case.request_eviction(true), "allow Released", "the replica must remember the release");
     }
 }
 

@@ -83,8 +83,8 @@ impl World {
                 let Some(known) = known.filter(|known| known.resource_version == hold.resource_version) else {
                     return false;
                 };
-                assert_ne!(known.status, *status, "a write that changes nothing");
-                assert!(known.status.phase <= status.phase, "a hold went back");
+                assert_ne!(known.status, *status, "the status update changes nothing");
+                assert!(known.status.phase <= status.phase, "a hold returned to an earlier phase");
                 known.status = status.clone();
                 self.counter += 1;
                 known.resource_version = self.counter.to_string();

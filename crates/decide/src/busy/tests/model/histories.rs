@@ -88,7 +88,7 @@ fn fates() -> impl Strategy<Value = WriteOutcome> {
 /// Generates key indexes, mostly that of `safe-to-evict`, which is always set.
 fn keys() -> impl Strategy<Value = usize> {
     let safe_to_evict = hints::keys().iter().position(|key| key.name() == hints::SAFE_TO_EVICT);
-    prop_oneof![1 => Just(safe_to_evict.expect("it is one of them")), 1 => 0..hints::keys().len()]
+    prop_oneof![1 => Just(safe_to_evict.expect("safe-to-evict is a hint key")), 1 => 0..hints::keys().len()]
 }
 
 fn owners() -> impl Strategy<Value = Step> {

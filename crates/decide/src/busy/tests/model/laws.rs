@@ -67,7 +67,7 @@ impl Invariants {
         let record = record(pod);
         self.foreign = pod.marks.keys().filter(|key| record.written(key).is_none()).cloned().collect();
         for (key, value) in &pod.marks {
-            assert!(record.written(key).is_none_or(|written| written == value), "the record says what was written");
+            assert!(record.written(key).is_none_or(|written| written == value), "the record must match the value");
         }
         (self.removed, self.restored, self.given_up) = Default::default();
         self.covered.insert("a pod recreated");
@@ -88,14 +88,14 @@ impl World {
             let there = present(&self.pod, key);
             assert!(!laws.foreign.contains(key), "{key}={there:?} belongs to another client and became {value:?}");
             assert!(!before.is_given_up(key), "{key} was given up");
-            assert_ne!(there, value.as_deref(), "a change that changes nothing");
-            assert_eq!(now.written(key), value.as_deref(), "what is written is recorded");
+            assert_ne!(there, value.as_deref(), "the patch does not change the value");
+            assert_eq!(now.written(key), value.as_deref(), "the written value must be recorded");
             if there.is_none() && before.written(key).is_some() {
                 laws.covered.insert("a key put back");
                 let times = laws.restored.entry((life, key.clone())).or_default();
                 times.push(time);
                 let lately = times.iter().filter(|at| time - **at < HOUR).count();
-                assert!(lately <= 2 + laws.lost, "{key} was put back {lately} times within an hour");
+                assert!(lately <= 2 + laws.lost, "{key} was restored {lately} times within an hour");
             }
         }
         // Keys that Belay no longer owns.
@@ -105,13 +105,13 @@ impl World {
                 // Count the removals that were restored, or given up in a record that was later lost.
                 let answers = laws.answers(life, key);
                 let lately = answers.iter().filter(|at| time - **at < HOUR).count();
-                assert!(lately >= 2, "{key} was given up when {lately} removals within an hour had been answered");
+                assert!(lately >= 2, "{key} was given up after only {lately} earlier removals within an hour");
                 let removals = laws.removed.get(key).copied().unwrap_or_default();
                 assert!(removals > answers.len(), "{key} was removed only {removals} times");
                 laws.given_up.entry((life, key.clone())).or_default().push(time);
             } else if present(&then, key).is_some() {
                 laws.covered.insert("a key yielded");
-                assert!(laws.foreign.contains(key), "{key} was yielded, and nobody had changed it");
+                assert!(laws.foreign.contains(key), "{key} was yielded although no other client had changed it");
             }
         }
         // All other keys match the record.

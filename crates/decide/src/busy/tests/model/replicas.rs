@@ -50,7 +50,7 @@ impl World {
         let mut step = decide(&request, &Rules::default(), &facts, memory.as_ref(), now);
         if step == Step::ReadLive {
             // A live read returns the current state.
-            let live = self.history.last().expect("there is a present");
+            let live = self.history.last().expect("the history should not be empty");
             facts.state_inputs.owner = live.state_inputs().owner;
             facts.state_inputs.linked = live.state_inputs().linked;
             facts.source = ReadSource::Live;
@@ -110,13 +110,13 @@ impl World {
         // With correct clocks, both the EvictionHold and busy-since bound the hold.
         let begun = *self.laws.held.get_or_insert(time);
         if self.laws.recorded && self.laws.clocks && self.laws.fresh {
-            assert!(time < begun + limit, "held for {} s, by the record", time - begun);
+            assert!(time < begun + limit, "held for {} s, beyond the EvictionHold's deadline", time - begun);
         }
         if self.laws.clocks
             && self.truth() == State::Busy
             && let Some(since) = self.busy_since()
         {
-            assert!(time < since + limit, "held {} s after it became busy, by the pod", time - since);
+            assert!(time < since + limit, "held {} s after busy-since, beyond maxBusy", time - since);
         }
         // A process's uptime bounds the hold regardless of clocks and of the EvictionHold. The bound restarts when the
         // controller marks a new job.
@@ -175,7 +175,7 @@ impl World {
     }
 
     /// Requests the eviction every five seconds without further faults, and checks that the unchanged pod is released
-    /// in time. If `led`, a controller also reconciles.
+    /// in time. If `with_controller`, a controller also reconciles.
     pub(super) fn drain_to_the_end(&mut self, led: bool) {
         for replica in &mut self.replicas {
             replica.offset = 0;
@@ -183,7 +183,7 @@ impl World {
         let until = self.time + self.config.max_busy + 5;
         while [0, 1].map(|who| self.request_eviction(who, [0; 3], false)).contains(&true) {
             self.record_snapshot();
-            assert!(self.time <= until, "still held after everybody asked for {} s", self.config.max_busy);
+            assert!(self.time <= until, "still held after {} s of eviction requests", self.config.max_busy);
             if led {
                 self.reconcile_once([0; 3], WriteOutcome::Done);
             }

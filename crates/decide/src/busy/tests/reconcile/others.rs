@@ -179,7 +179,7 @@ fn unselected_pod_loses_only_belays_hints() {
     expected.insert(key(MANAGED_ANNOTATION), Some(r#"{"example.com/of-another-part":"y"}"#.to_owned()));
     assert_eq!(changes, expected);
     patch(&mut scene.pod, &changes);
-    assert_eq!(remove_hints(&object, scene.pod.managed.as_deref(), &scene.pod.marks, false), None, "once");
+    assert_eq!(remove_hints(&object, scene.pod.managed.as_deref(), &scene.pod.marks, false), None, "no second patch");
 }
 
 #[test]
