@@ -76,7 +76,8 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
-    /// Returns whether pod `one` is removed before pod `other`. `active` has the active pods' indexes in ascending order.
+    /// Returns whether pod `first` is removed before pod `second`. `active` lists the indexes of the active pods in
+    /// ascending order.
     pub(crate) fn goes_before(&self, active: &[usize], one: usize, other: usize) -> bool {
         let number = |place: usize| active.binary_search(&place).expect("only active pods are compared");
         self.before[number(one)].as_bytes()[number(other)] == b'1'

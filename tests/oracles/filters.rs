@@ -74,7 +74,7 @@ const CASES: &[Case] = &[
         Ok(["", ""]),
     ),
     (
-        "a selector",
+        "a node selector",
         |s| web(s)["spec"]["nodeSelector"] = json!({"topology.kubernetes.io/zone": "zone-b"}),
         Ok(["NodeAffinity", ""]),
     ),
@@ -184,7 +184,7 @@ const CASES: &[Case] = &[
         // The first plugin that reads the claim rejects the pod, before VolumeBinding runs.
         Err("VolumeRestrictions"),
     ),
-    ("a gate", |s| web(s)["spec"]["schedulingGates"] = json!([{"name": "quota"}]), Err("SchedulingGates")),
+    ("a scheduling gate", |s| web(s)["spec"]["schedulingGates"] = json!([{"name": "quota"}]), Err("SchedulingGates")),
 ];
 
 fn step(pod: &str, to: Option<&str>) -> Step {

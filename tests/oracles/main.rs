@@ -1,7 +1,7 @@
 //! Compares Belay's predictions with upstream code. The oracles are small Go programs that call upstream packages.
 //!
-//! No cluster is needed. Cases come from a custom generator instead of a property test, because all of them are sent
-//! to one run of the oracle. They are deterministic, and `BELAY_ORACLE_SEED` selects other cases.
+//! No cluster is needed. Cases come from a custom generator instead of a property test, because all cases are sent to
+//! one run of the oracle. The cases are deterministic, and `BELAY_ORACLE_SEED` selects other cases.
 
 #![expect(clippy::expect_used, reason = "a helper fails its test by panicking")]
 

@@ -1,4 +1,5 @@
-//! Converts between a ConsolidationPlan's status and the Karpenter oracle's commands.
+//! Converts between a ConsolidationPlan's status and the Karpenter oracle's commands. A command is a set of nodes to
+//! remove, plus at most one replacement node.
 
 use std::collections::{BTreeMap, BTreeSet};
 

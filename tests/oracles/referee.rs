@@ -1,8 +1,9 @@
 //! Checks a planner against upstream code, on many snapshots.
 //!
 //! The planner returns the `status` of a ConsolidationPlan with coverage `Cluster` and search `Prefixes`, so it tries the
-//! same node sets as Karpenter. It must find the same command, and kube-scheduler must accept every pod move. If
-//! Karpenter's own command would leave a pod pending, the result is inconclusive.
+//! same node sets as Karpenter. It must find the same command (the nodes to remove, plus at most one replacement node),
+//! and kube-scheduler must accept every pod move. If the commands differ and Karpenter's own command would leave a pod
+//! pending, the result is inconclusive.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -146,8 +147,8 @@ impl Referee {
         refusal
     }
 
-    /// Picks a pod in `others` from the last step's workload, and places it as kube-scheduler would prefer: in the zone and
-    /// on the node with the fewest pods of that workload.
+    /// Picks a pod in `unplaced_pods` from the last step's workload, and places it as kube-scheduler would prefer: in the
+    /// zone and on the node with the fewest pods of that workload. Returns the pod's index and the step that places it.
     fn place_sibling(
         &mut self,
         objects: &[Value],
@@ -178,8 +179,8 @@ impl Referee {
         Some((number, Step { pod: others[number].clone(), to: Some(to.to_owned()) }))
     }
 
-    /// Checks a planner on these recipes, and stops after `patience` disagreements. For each disagreement, prints the
-    /// smallest cluster that reproduces it.
+    /// Checks a planner on these recipes, and stops after `max_disagreements` disagreements. For each disagreement,
+    /// prints the smallest cluster that reproduces it.
     pub(crate) fn check_planner(
         &mut self,
         planner: Planner<'_>,

@@ -129,7 +129,7 @@ fn finest_batches(answer: &Answer, active: &[usize]) -> Vec<Vec<usize>> {
         if count > 0 && so_far.iter().all(|&early| to_come.iter().all(|&late| before(early, late))) {
             batches.push(Vec::new());
         }
-        batches.last_mut().expect("there is always one").push(one);
+        batches.last_mut().expect("there is always at least one batch").push(one);
     }
     batches.retain(|batch| !batch.is_empty());
     batches

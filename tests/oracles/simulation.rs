@@ -81,7 +81,7 @@ fn full_search_saves_at_least_as_much_as_karpenter() {
             better += 1;
         } else if savings < theirs.savings - 0.000_1 {
             let left_pending = referee.rejected_move_now(&snapshot, &theirs);
-            assert!(left_pending.is_some(), "{savings}, and Karpenter saves {theirs:?}\n{recipe:?}\n{snapshot}");
+            assert!(left_pending.is_some(), "Belay saves {savings}, less than {theirs:?}\n{recipe:?}\n{snapshot}");
             pending += 1;
         }
     }

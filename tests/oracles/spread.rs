@@ -5,8 +5,8 @@
 //! most its initial skew or `maxSkew`, whichever is larger.
 //!
 //! Kubernetes removes unavailable pods first, regardless of their cost. So the initial skew is measured without pods
-//! that have been down for a long time, and each starting pod can add one. The guarantee ends at the first available pod
-//! whose deletion cost Belay did not set.
+//! that are unscheduled or have been down for a long time, and each starting pod raises the limit by one. The guarantee
+//! ends at the first available pod whose deletion cost Belay did not set.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -142,7 +142,7 @@ impl Case {
         pass(&Input { nodes: &self.nodes, pods: &self.pods, sets, options: &self.options, now: self.now })
     }
 
-    /// Runs one pass and applies its writes.
+    /// Runs one pass, in which the controller computes all deletion costs, and applies its writes.
     fn pass(&mut self) {
         let looked = self.compute_pass();
         for at in looked.writes {

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::chance::chance;
 use belay_oracles::allocators::Kubernetes;
 
-/// What `%` stands for in the file.
+/// The expression that replaces each `%` in `expressions.txt`.
 const VALUE: &str = "device.attributes['gpu.example.com'].value";
 
 /// The number of random combinations.

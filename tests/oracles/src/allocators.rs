@@ -60,7 +60,7 @@ pub struct Kubernetes(Upstream);
 
 impl Kubernetes {
     pub fn start() -> Self {
-        Self(Upstream::start(&programs::device_allocator().expect("the program can be built")))
+        Self(Upstream::start(&programs::device_allocator().expect("the oracle can be built")))
     }
 
     /// Returns the placements, and the CPU time in seconds.
@@ -127,7 +127,7 @@ impl Case {
     pub fn prepare(&self) -> Belay {
         let mut features = Features::default();
         for (gate, on) in &self.gates {
-            assert!(features.set(gate, *on), "{gate}");
+            assert!(features.set(gate, *on), "unknown feature gate {gate}");
         }
         let mut catalog = Catalog::new(features, &self.classes, &self.rules);
         let slices: Vec<_> = self.slices.iter().map(|slice| &slice.spec).collect();

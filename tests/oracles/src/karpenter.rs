@@ -46,7 +46,7 @@ pub struct Candidate {
     pub price: f64,
 }
 
-/// A decision.
+/// A consolidation decision: the nodes to remove, plus at most one replacement node.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Command {
@@ -78,7 +78,7 @@ pub struct Karpenter(Upstream);
 
 impl Karpenter {
     pub fn start() -> Self {
-        Self(Upstream::start(&programs::consolidation().expect("the program can be built")))
+        Self(Upstream::start(&programs::consolidation().expect("the oracle can be built")))
     }
 
     /// Decides `tries` times, to collect nondeterministic outcomes.

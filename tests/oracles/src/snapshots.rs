@@ -1,8 +1,9 @@
 //! Generates clusters deterministically, as API objects.
 //!
-//! A snapshot is a plain cluster with spare capacity, plus some [features](FEATURES). Most have two or three, so that
-//! results are understandable and nodes can often be removed. Each feature has a separate random stream, so removing one
-//! does not change the others. [`Recipe::shrink`] relies on that to find the smallest snapshot.
+//! A snapshot is a plain cluster with spare capacity, plus some [features](FEATURES). Most snapshots have two or three
+//! features, so that results are understandable and nodes can often be removed. Each feature has a separate random
+//! stream, seeded from its name, so removing one feature does not change the others. [`Recipe::shrink`] relies on that to
+//! find the smallest snapshot.
 
 mod disruption;
 mod draw;

@@ -20,7 +20,7 @@ impl Upstream {
     pub fn start(program: &Path) -> Self {
         let mut command = process::guarded(program);
         let mut child =
-            command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the program can be started");
+            command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the oracle can be started");
         let input = child.stdin.take().expect("stdin is piped");
         let output = BufReader::new(child.stdout.take().expect("stdout is piped"));
         Self { child, input, output }

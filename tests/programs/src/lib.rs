@@ -66,7 +66,7 @@ struct GoProgram {
     folder: &'static str,
     /// The name of the go.mod file to build with.
     go_mod: &'static str,
-    /// The time to build it matters more than its speed. Go compiles faster without optimization.
+    /// Builds without optimization, which compiles faster. Set it if build time matters more than the program's speed.
     is_unoptimized: bool,
     /// The program's input files, excluding the modules that they pin.
     files: &'static [&'static str],

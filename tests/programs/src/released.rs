@@ -31,7 +31,7 @@ fn repository() -> PathBuf {
 }
 
 impl Release {
-    /// Waits until no other test or process creates this part of the release.
+    /// Takes the lock for one part of the release (`source` or `binary`). Blocks while another test or process holds it.
     fn lock(self, part: &str) -> anyhow::Result<File> {
         let cache = cache_dir()?;
         let path = cache.join(format!(".{}-{part}.lock", self.0));

@@ -9,7 +9,7 @@ use super::objects::{EARLIER, HOSTNAME, INSTANCE_TYPE, NODE_POOL, ZONE, metadata
 
 /// Returns a node's NodeClaim.
 fn claim<'a>(snapshot: &'a mut Snapshot, node: &str) -> &'a mut Value {
-    snapshot.of_kind_mut("NodeClaim").find(|claim| claim["status"]["nodeName"] == *node).expect("each node has one")
+    snapshot.of_kind_mut("NodeClaim").find(|claim| claim["status"]["nodeName"] == *node).expect("a NodeClaim exists")
 }
 
 /// Makes a node uninitialized, as if it had just started.
@@ -73,7 +73,7 @@ pub(super) fn cordoned(snapshot: &mut Snapshot, chance: &mut SeededRng) {
         let spec = &mut snapshot.object_mut("Node", &node)["spec"];
         if spec["unschedulable"] != true {
             spec["unschedulable"] = true.into();
-            // The node lifecycle controller adds it.
+            // In a real cluster, the node lifecycle controller adds this taint.
             push(&mut spec["taints"], json!({"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}));
         }
     }

@@ -8,7 +8,7 @@ use super::objects::{NODE_POOL, name};
 use super::{Recipe, Snapshot};
 
 impl Recipe {
-    /// Removes features, then nodes, then individual objects, as long as `shows` still returns true.
+    /// Removes features, then nodes, then individual objects, as long as `reproduces` still returns true.
     pub fn shrink(&self, shows: &mut dyn FnMut(&Snapshot) -> bool) -> (Self, Snapshot) {
         let mut recipe = self.clone();
         let mut at = 0;

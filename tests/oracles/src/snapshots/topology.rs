@@ -97,8 +97,8 @@ pub(super) fn pod_affinity(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     }
 }
 
-/// Adds required pod anti-affinity from a Deployment to itself or to another Deployment. In the first case, its pods that
-/// share a node are removed.
+/// Adds required pod anti-affinity from a Deployment to itself or to another Deployment. In the first case, only one of
+/// the Deployment's pods is kept on each node.
 pub(super) fn pod_anti_affinity(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     namespaces(snapshot);
     if chance.one_in(2) {

@@ -23,7 +23,8 @@ fn published(all: &[Download], folder: &Path) -> BTreeMap<String, Vec<u8>> {
     files
 }
 
-/// Downloads all programs from a loopback server, after `bend` has modified its files.
+/// Downloads all programs from a loopback server, after `tamper` has modified its files. Returns the result, and the
+/// output of each program that was installed.
 fn fetched(
     name: &str,
     bend: impl FnOnce(&mut BTreeMap<String, Vec<u8>>, &[Download]),
