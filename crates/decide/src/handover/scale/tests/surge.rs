@@ -159,8 +159,8 @@ fn hold_waits_until_availability_is_restored() {
             bent(|stage| stage.find("d").expect("pod d should exist").ready_since = None),
             "ReplacementNotReady",
         ),
-        ("minReadySeconds is pending", bent(|stage| stage.deployment.min_ready_seconds = 60), "ReplacementNotAvailable"),
-        ("the surge pod's node is being removed", bent(|stage| stage.leaving.push("node-d")), "ReplacementOnDoomedNode"),
+        ("within minReadySeconds", bent(|stage| stage.deployment.min_ready_seconds = 60), "ReplacementNotAvailable"),
+        ("its node is being removed", bent(|stage| stage.leaving.push("node-d")), "ReplacementOnDoomedNode"),
         (
             "another pod is not ready",
             bent(|stage| stage.find("b").expect("pod b should exist").ready_since = None),
