@@ -23,7 +23,7 @@ pub struct Webhook {
 }
 
 impl Webhook {
-    /// Starts the server. `refusal` receives the `request` of an AdmissionReview and returns a `status` to deny it, or
+    /// Starts the server. `deny` receives the `request` of an AdmissionReview and returns a `status` to deny it, or
     /// `None` to allow it.
     ///
     /// # Errors

@@ -1,8 +1,8 @@
 //! A real control plane: etcd, kube-apiserver, kube-controller-manager and kube-scheduler as local processes.
 //!
-//! All components listen on addresses with the instance's octet and store their files in its work directory. `start`
-//! polls until the API server is ready and the controllers are working. A fault test can stop, kill or start one
-//! component while the others keep running.
+//! All components listen in `127.A.0.0/16`, where A is the octet that this cluster's [`Instance`] owns, and store their
+//! files in the instance's work directory. `start` polls until the API server is ready and the controllers are working.
+//! A fault test can stop, kill or start one component while the others keep running.
 
 mod component;
 mod flags;

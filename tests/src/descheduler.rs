@@ -75,7 +75,7 @@ impl Descheduler {
     pub fn log(&self) -> anyhow::Result<String> {
         if let status @ Some(_) = self.process.status() {
             let end = process::tail(&self.log, TAIL);
-            bail!("the descheduler ended by itself with {}\n{end}", process::describe(status));
+            bail!("the descheduler exited unexpectedly with {}\n{end}", process::describe(status));
         }
         std::fs::read_to_string(&self.log).with_context(|| format!("cannot read {}", self.log.display()))
     }

@@ -1,8 +1,9 @@
 //! Simulates the evictionrequest-controller (KEP-4563) in one namespace. Kubernetes 1.37 does not include it.
 //!
 //! It follows the field documentation in `k8s.io/api/lifecycle/v1alpha1`: it creates one Eviction for all
-//! EvictionRequests of a pod, activates the pod's responders in order, and reports the result ([`status`]). It also
-//! acts as the last responder, which calls the eviction API with backoff. The API server validates each step.
+//! EvictionRequests of a pod, activates the pod's responders (the controllers that handle its eviction) in order, and
+//! reports the result ([`status`]). It also acts as the last responder, which calls the eviction API with backoff. The
+//! API server validates each step.
 
 mod status;
 
@@ -108,7 +109,8 @@ struct Controller {
     pods: Api<Pod>,
 }
 
-/// The time and backoff of the last responder's next attempt, by Eviction UID.
+/// The time and backoff of the last responder's next attempt, by Eviction UID. The empty key schedules the retry of a
+/// failed reconcile.
 type Retries = BTreeMap<String, (Instant, Duration)>;
 
 impl Controller {

@@ -23,7 +23,8 @@ use anyhow::{Context as _, bail};
 /// outgoing connection uses it.
 const LOCK_PORT: u16 = 61000;
 
-/// 251 is the second octet of the Service addresses (`10.251.0.0/16`), 254 and 255 are used by VPN software.
+/// The highest octet that an instance can own. 251 is the second octet of the Service addresses (`10.251.0.0/16`), and
+/// VPN software uses 254 and 255.
 const LAST_OCTET: u8 = 250;
 
 /// Environment variable that keeps the work directory (logs, audit log, certificates) after a run.

@@ -163,7 +163,7 @@ impl Karpenter {
     fn ensure_running(&self) -> anyhow::Result<()> {
         match self.process.status() {
             None => Ok(()),
-            status => bail!("Karpenter ended by itself with {}\n{}", process::describe(status), self.tail()),
+            status => bail!("Karpenter exited unexpectedly with {}\n{}", process::describe(status), self.tail()),
         }
     }
 
@@ -180,7 +180,7 @@ async fn prepare(cluster: &Cluster, program: &Path) -> anyhow::Result<()> {
     cluster.kubectl(["apply", "-f", "-"]).stdin(&node_class).ok().await.map(drop)
 }
 
-/// Returns the usual port, or a free port if another process listens on the usual one on all addresses.
+/// Returns `address` with `default_port`, or with a free port if another process listens on that port on all addresses.
 fn free_address(address: Ipv4Addr, usual: u16) -> anyhow::Result<SocketAddr> {
     let listener = TcpListener::bind((address, usual)).or_else(|_| TcpListener::bind((address, 0)));
     let listener = listener.with_context(|| format!("cannot listen on {address}"))?;

@@ -246,7 +246,7 @@ impl Load {
     }
 }
 
-/// Watches the Service's endpoints and publishes them to `known`.
+/// Watches the Service's endpoints and publishes them to `endpoints_tx`.
 async fn watch_endpoints(target: Target, known: watch::Sender<Arc<Vec<Endpoint>>>) {
     let of_service = watcher::Config::default().labels(&format!("{SERVICE_NAME}={}", target.service));
     let mut slices = std::collections::BTreeMap::new();

@@ -82,7 +82,7 @@ impl Network {
     /// Opens a listener for a pod.
     ///
     /// # Errors
-    /// If the pod already listens on this port, or binding fails.
+    /// If binding fails. A port that is in use or privileged is remapped instead.
     pub fn listen(&self, address: Ipv4Addr, port: u16) -> anyhow::Result<TcpListener> {
         let local = self.local(address);
         let listener = match TcpListener::bind((local, port)) {

@@ -25,7 +25,7 @@ pub struct Pki {
 }
 
 impl Pki {
-    /// Generates the CA and the ServiceAccount signing keys, and writes them to `folder`.
+    /// Generates the CA and the ServiceAccount signing keys, and writes them to `dir`.
     ///
     /// # Errors
     /// If the directory is not writable.

@@ -1,10 +1,11 @@
 //! `cargo xtask soak`: runs any number of drains while killing parts of Belay and the control plane, and counts
 //! invariant violations.
 //!
-//! kubectl drains several namespaces concurrently, node by node. Each namespace has a one-replica Deployment with a
-//! Restart handover, a Deployment of two or three replicas with a Scale handover, and busy pods. Some also have a
-//! Deployment whose replacement pod misses the deadline. The first two receive requests throughout. A seed determines
-//! the schedule ([`plan`]). Results come from the audit log and from watches ([`judge`]), not from Belay's own reports.
+//! kubectl drains several namespaces concurrently, node by node. Each namespace and its workloads are called a scene. A
+//! scene has a one-replica Deployment with a Restart handover, a Deployment of two or three replicas with a Scale
+//! handover, and busy pods. Some also have a Deployment whose replacement pod misses the deadline. The first two
+//! Deployments receive requests throughout. A seed determines the schedule ([`plan`]). Results come from the audit log
+//! and from watches ([`judge`]), not from Belay's own reports.
 //!
 //! Unless [`WebhookEntries`] specifies otherwise, the webhook uses `failurePolicy: Fail`. With the chart's `Ignore`, an
 //! eviction that reaches a killed replica fails open, and the resulting damage would have to be separated from Belay's
@@ -79,7 +80,7 @@ impl WebhookEntries {
 const PROBE: &str = "soak-probe";
 const PROBE_EVERY: Duration = Duration::from_millis(50);
 
-/// Runs the soak test and blocks until it ends. `tell` receives each line of output. When `stop` completes, running
+/// Runs the soak test and blocks until it ends. `print` receives each line of output. When `stop` completes, running
 /// drains are finished and no new ones start.
 ///
 /// # Errors

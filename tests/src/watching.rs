@@ -173,7 +173,7 @@ impl KnownObjects {
         self.list += 1;
     }
 
-    /// Records an object. Returns the previous object with the same name if the UID differs, since it must be deleted.
+    /// Records an object. If a known object has the same name but another UID, it was deleted, and its key is returned.
     fn observe(&mut self, key: Key) -> Option<Key> {
         let list = self.list;
         match self.objects.entry((key.namespace, key.name)) {

@@ -29,10 +29,10 @@ fn minimum_follows_watch_events_and_ignores_partial_lists() {
     let comes = Event::Apply(pod("c", true, false));
     for (name, events, least, most) in [
         ("no change", vec![], 2, 2),
-        ("one is terminating", vec![Event::Apply(pod("a", true, true))], 1, 2),
-        ("one is not ready", vec![Event::Apply(pod("a", false, false))], 1, 2),
-        ("one is added before one is deleted", vec![comes, Event::Delete(pod("a", true, true))], 2, 3),
-        ("another list", listed(), 2, 2),
+        ("a pod is terminating", vec![Event::Apply(pod("a", true, true))], 1, 2),
+        ("a pod is not ready", vec![Event::Apply(pod("a", false, false))], 1, 2),
+        ("a pod is added before another is deleted", vec![comes, Event::Delete(pod("a", true, true))], 2, 3),
+        ("the pods are re-listed", listed(), 2, 2),
         ("an unfinished list", vec![Event::Init, Event::InitApply(pod("a", true, false))], 2, 2),
     ] {
         let story = history_from(listed().into_iter().chain(events).collect());

@@ -294,7 +294,7 @@ fn flag(name: &str, value: impl fmt::Display) -> String {
     format!("--{name}={value}")
 }
 
-/// Returns the usual port, or a free port if another process listens on the usual one on all addresses.
+/// Returns `ip` with `default_port`, or with a free port if another process listens on that port on all addresses.
 fn free_address(ip: Ipv4Addr, usual: u16) -> anyhow::Result<SocketAddr> {
     let listener = TcpListener::bind((ip, usual))
         .or_else(|_| TcpListener::bind((ip, 0)))

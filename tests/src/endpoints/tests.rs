@@ -25,10 +25,10 @@ fn prefers_ready_endpoints_over_serving_terminating_ones() {
     let dead = json!({ "ready": false, "serving": false, "terminating": true });
     for (why, conditions, expected) in [
         ("no endpoints", vec![], vec![]),
-        ("only unready ones", vec![unready.clone(), dead.clone()], vec![]),
-        ("a ready one", vec![going.clone(), ready.clone(), unready.clone()], vec!["pod-1"]),
-        ("none ready, one terminating", vec![unready, going, dead], vec!["pod-1"]),
-        ("no conditions mean ready", vec![json!({}), ready], vec!["pod-0", "pod-1"]),
+        ("no endpoint is ready or serving", vec![unready.clone(), dead.clone()], vec![]),
+        ("one endpoint is ready", vec![going.clone(), ready.clone(), unready.clone()], vec!["pod-1"]),
+        ("only a terminating endpoint is serving", vec![unready, going, dead], vec!["pod-1"]),
+        ("an endpoint without conditions is ready", vec![json!({}), ready], vec!["pod-0", "pod-1"]),
     ] {
         let slices = [slice(&conditions)];
         let endpoints = from_slices(slices.iter(), "http");

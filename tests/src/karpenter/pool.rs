@@ -66,8 +66,7 @@ pub struct Pool<'a> {
 }
 
 impl<'a> Pool<'a> {
-    /// Creates a NodePool with the namespace's name, `after` as its `consolidateAfter`, and a disruption budget of
-    /// 100%.
+    /// Creates a NodePool with the namespace's name, the given `consolidateAfter`, and a disruption budget of 100%.
     ///
     /// # Errors
     /// If the API server rejects it.

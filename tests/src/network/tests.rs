@@ -8,7 +8,7 @@ fn addresses_are_unique_and_freed_ones_are_reused_last() {
     let second = network.allocate().unwrap();
     assert_ne!(first, second);
     network.release(first);
-    assert_ne!(network.allocate().unwrap(), first, "a fresh address comes before a used one");
+    assert_ne!(network.allocate().unwrap(), first, "an unused address must be allocated before a freed one");
 }
 
 #[test]
@@ -44,5 +44,5 @@ fn port_in_use_on_all_addresses_is_remapped() {
     assert_eq!(reached, listener.local_addr().unwrap());
     assert_ne!(reached.port(), port);
     network.release(pod);
-    assert_eq!(network.resolve(pod, port).port(), port, "the next pod with this address starts afresh");
+    assert_eq!(network.resolve(pod, port).port(), port, "freeing an address must clear its remapped ports");
 }

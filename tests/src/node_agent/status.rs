@@ -93,7 +93,7 @@ pub(super) struct Addresses {
     pub(super) node: Ipv4Addr,
 }
 
-/// Returns the pod's phase. `over` is true if no container will be restarted.
+/// Returns the pod's phase. `containers_done` is true if no container will be restarted.
 pub(super) fn phase(states: &[ContainerState], over: bool) -> &'static str {
     let ended: Option<Vec<&Run>> = states
         .iter()

@@ -117,7 +117,7 @@ async fn token(playing: &ContainerRunner, source: &ServiceAccountTokenProjection
     let answer = accounts
         .create_token_request(&account, &PostParams::default(), &request)
         .await
-        .with_context(|| format!("of {account}"))?;
+        .with_context(|| format!("cannot request a token for {account}"))?;
     let token = answer.status.and_then(|status| status.token);
     token.context("the API server issued no token")
 }

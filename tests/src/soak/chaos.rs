@@ -77,7 +77,7 @@ impl Chaos {
             FaultKind::LeaderLost => self.belay.force_delete(&self.leader().await?).await,
             FaultKind::LeaderPaused(pause) => {
                 // A replica that has just lost its Lease restarts, and briefly has no process.
-                let paused = eventually("a leader is stopped", RECOVERY_WITHIN, async || {
+                let paused = eventually("the leader to be paused", RECOVERY_WITHIN, async || {
                     Paused::stop(&self.belay.leader().await?)
                 })
                 .await?;
@@ -113,7 +113,7 @@ impl Chaos {
     /// Waits until a killed replica has restarted. It still appears Ready until its node reports the crash. Treating
     /// that as recovered would let the next fault hit the other replica, which would be an unplanned outage of both.
     async fn wait_for_restart(&self, killed: &PodInfo) -> anyhow::Result<()> {
-        eventually("the replica is back", RECOVERY_WITHIN, async || {
+        eventually("the killed replica to be Ready again", RECOVERY_WITHIN, async || {
             let replicas = self.belay.webhook_pods().await?;
             let is_away = |pod: &PodInfo| pod.uid == killed.uid && (pod.restarts() <= killed.restarts() || !pod.ready);
             ensure!(!replicas.iter().any(is_away), "{} has not restarted", killed.name);

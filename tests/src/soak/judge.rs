@@ -19,12 +19,13 @@ const TRUNCATION: SignedDuration = SignedDuration::from_secs(1);
 /// deadline, but the machine may be busy. Denials after the deadline are checked separately, to the second.
 const WRITTEN_WITHIN: SignedDuration = SignedDuration::from_secs(15);
 
-/// The audit log has the time at which a write of endpoints arrived. Until it is stored and a watch has brought it to the
-/// proxy, up to half a second has been seen to pass on an overloaded machine. Half of the shortest `preStop`.
+/// Time allowed for an EndpointSlice write to reach the load generator. The audit log shows only when the write
+/// arrived. Storing it and delivering the watch event has taken up to half a second on an overloaded machine. The value
+/// is half of the shortest `preStop` sleep.
 const ENDPOINTS_SEEN_WITHIN: SignedDuration = SignedDuration::from_secs(2);
 
-/// If the API server is killed this close to a write, the watch event may be lost. The proxy then learns of the write only
-/// when it reconnects.
+/// If the API server is killed this close to a write, the watch event may be lost. The load generator then learns of
+/// the write only when it reconnects.
 const WATCH_EVENT_IN_FLIGHT: SignedDuration = SignedDuration::from_millis(500);
 
 /// An invariant, named after the violation that must never occur.
@@ -245,7 +246,7 @@ pub(super) fn lost_jobs(writes: &[Write], jobs: &[String]) -> Vec<Finding> {
 /// hold:
 ///
 /// - The pod had been evicted or deleted.
-/// - No later EndpointSlice write for its Service can have reached the proxy.
+/// - No later EndpointSlice write for its Service can have reached the load generator.
 /// - The control plane was killed in the meantime, or had not fully recovered. An API server accepts evictions seconds
 ///   before the controller-manager has its Lease and caches again.
 ///

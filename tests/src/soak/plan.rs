@@ -1,4 +1,5 @@
-//! Generates a soak's plan from its seed: each scene's workloads, each drain's target, and the faults.
+//! Generates a soak's plan from its seed: each scene's workloads, each drain's target, and the faults. A scene is one
+//! namespace whose workloads are drained repeatedly.
 //!
 //! The same seed gives the same plan on any machine. The timing of events still depends on the machine.
 

@@ -43,7 +43,7 @@ pub(super) async fn writes(cluster: &Cluster) -> anyhow::Result<Vec<Finding>> {
         if let Some(write) = own.into_iter().next_back() {
             (last, newest) = (Instant::now(), Some(write));
         }
-        ensure!(last.elapsed() >= QUIET, "it wrote {newest:?}");
+        ensure!(last.elapsed() >= QUIET, "Belay is still writing; latest write: {newest:?}");
         Ok(())
     });
     if let Err(error) = settled.await {

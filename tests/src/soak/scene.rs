@@ -169,7 +169,7 @@ impl Scene {
             return self.retry("a busy pod is running", async || self.ensure_busy_pod(&name).await).await;
         }
         let web = self.web(plan.target)?;
-        let serving = self.retry("its pods serve", async || {
+        let serving = self.retry("the target has a Ready pod", async || {
             let mut pods = web.pods().await?;
             pods.retain(|pod| pod.ready && !pod.terminating);
             ensure!(!pods.is_empty(), "no pod is Ready");
@@ -196,7 +196,7 @@ impl Scene {
             self.ns.pod(json!({ "metadata": { "name": name, "labels": labels }, "spec": spec })).await?;
         }
         let pod = self.ns.pod_info(name).await?;
-        ensure!(pod.ready, "it is not ready");
+        ensure!(pod.ready, "the pod is not Ready");
         Ok(pod)
     }
 
@@ -227,7 +227,7 @@ impl Scene {
                 );
                 for (web, replicas) in self.webs() {
                     let deployment = web.complete().await?;
-                    ensure!(deployment.spec.replicas == i32::try_from(replicas).ok(), "{} is surged", web.name());
+                    ensure!(deployment.spec.replicas == i32::try_from(replicas).ok(), "{} has a surge", web.name());
                     let surge = deployment.metadata.annotations.unwrap_or_default().contains_key("belay.dev/surge");
                     ensure!(!surge, "{} still has the belay.dev/surge annotation", web.name());
                 }
@@ -323,7 +323,7 @@ impl Scene {
     pub(super) async fn history(&self, about: &str) -> String {
         let mut lines = vec![format!("---- the history of {about} in {}", self.ns.name())];
         let objects = self.ns.holds().await.unwrap_or_default();
-        // `about` can also be a pod's UID.
+        // `subject` can also be a pod's UID.
         let known = objects.iter().find(|hold| hold["spec"]["victim"]["uid"] == *about);
         let name = known.and_then(|hold| hold["spec"]["victim"]["name"].as_str()).unwrap_or(about).to_owned();
         let of_it = |value: &str| value.contains(&name) || value.contains(about);
@@ -369,7 +369,7 @@ async fn create_protected(web: Web<'_>, spec: &str) -> anyhow::Result<Workload> 
     web.available(SETUP_WITHIN).await?;
     ns.protected(web.name(), SETUP_WITHIN).await?;
     let pods = web.pods().await?;
-    let pod = pods.first().context("it has no pods")?;
+    let pod = pods.first().context("the Deployment has no pods")?;
     Belay::in_cluster(ns.cluster()).held_by_all(ns, &pod.name, SETUP_WITHIN).await?;
     Ok(web)
 }

@@ -1,4 +1,5 @@
-//! Injects a setback before a drain, and removes it afterward.
+//! Injects a setback before a drain, and removes it afterward. A setback is a problem that disrupts the handover, such
+//! as an exhausted quota or `kubectl rollout undo`.
 
 use std::time::Duration;
 
@@ -77,14 +78,14 @@ impl ActiveSetback<'_> {
         let api: Api<Node> = Api::all(self.ns.client());
         for node in self.nodes {
             let write = async || Ok(if which(node) { api.cordon(node).await? } else { api.uncordon(node).await? });
-            self.ns.eventually("the node is written", STEP_WITHIN, write).await?;
+            self.ns.eventually("the node is cordoned or uncordoned", STEP_WITHIN, write).await?;
         }
         Ok(())
     }
 
     async fn pause(&self, paused: bool) -> anyhow::Result<()> {
         let write = async || self.web.patch(json!({ "spec": { "paused": paused } })).await.map(drop);
-        self.ns.eventually("the Deployment is written", STEP_WITHIN, write).await
+        self.ns.eventually("the Deployment is paused or resumed", STEP_WITHIN, write).await
     }
 
     async fn held_with(&self, words: &str) -> anyhow::Result<()> {

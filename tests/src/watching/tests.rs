@@ -21,7 +21,7 @@ fn serve_gone(asked: &Mutex<Vec<&'static str>>, request: &Request<Body>) -> Resp
         (200, json!({ "kind": "ConfigMapList", "apiVersion": "v1", "metadata": metadata, "items": [item] }))
     };
     let response = Response::builder().status(code).body(Body::from(body.to_string().into_bytes()));
-    response.expect("a response of fixed parts")
+    response.expect("the status and body are valid")
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn same_name_with_new_uid_means_the_old_object_is_gone() {
     assert_eq!(known.observe(key("a", "2")), Some(key("a", "1")));
     known.forget(&key("a", "1"));
     known.begin_list();
-    assert_eq!(known.end_list(), [key("a", "2")], "a late deletion of the first leaves the second known");
+    assert_eq!(known.end_list(), [key("a", "2")], "a late deletion of the old UID must not remove the new object");
 }
 
 #[test]

@@ -173,7 +173,7 @@ impl Belay {
         self.cluster.kubectl(["--namespace", NAMESPACE, "scale", "deployment", &deployment, &count]).ok().await?;
         ns.eventually(&format!("{deployment} has {replicas} pods"), within, async || {
             let pods = if component == "webhook" { self.webhook_pods().await? } else { self.controller_pods().await? };
-            ensure!(pods.len() == replicas && pods.iter().all(|pod| pod.ready), "it has {}", pods.len());
+            ensure!(pods.len() == replicas && pods.iter().all(|pod| pod.ready), "found {} pods", pods.len());
             Ok(())
         })
         .await
@@ -236,7 +236,7 @@ impl Belay {
             for pods in [self.webhook_pods().await?, self.controller_pods().await?] {
                 let names: Vec<_> = pods.iter().map(|pod| (&pod.name, pod.ready, pod.terminating)).collect();
                 let whole = pods.len() == 2 && pods.iter().all(|pod| pod.ready && !pod.terminating);
-                ensure!(whole, "its pods are {names:?}");
+                ensure!(whole, "the pods are (name, ready, terminating): {names:?}");
             }
             self.leader().await.map(drop)
         })

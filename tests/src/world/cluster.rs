@@ -322,7 +322,7 @@ impl Drop for Inner {
 
 type Started = anyhow::Result<(Handle, Arc<Parts>)>;
 
-/// Runs a cluster on the current thread until `ended` completes.
+/// Runs a cluster on the current thread until `shutdown_rx` completes. Sends the startup result to `started_tx`.
 fn run(programs: Programs, options: Options, tell: &std::sync::mpsc::Sender<Started>, ended: oneshot::Receiver<()>) {
     let runtime = match Builder::new_multi_thread().thread_name("test-cluster").enable_all().build() {
         Ok(runtime) => runtime,

@@ -42,7 +42,7 @@ impl Namespace {
             let found = conditions.iter().any(|condition| {
                 condition["type"] == *kind && condition["status"] == *status && condition["reason"] == *reason
             });
-            ensure!(found, "its conditions are {conditions:?}");
+            ensure!(found, "the policy's conditions are {conditions:?}");
             Ok(())
         })
         .await

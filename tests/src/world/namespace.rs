@@ -75,7 +75,7 @@ impl Namespace {
         self.nodes_with(count, &json!({})).await
     }
 
-    /// Like [`Namespace::nodes`], but merges `more`, such as labels or a capacity, into each Node.
+    /// Like [`Namespace::nodes`], but merges `overrides`, such as labels or a capacity, into each Node.
     ///
     /// # Errors
     /// When they do not become Ready.
@@ -266,7 +266,7 @@ async fn remove_nodes_after(namespaces: Api<NamespaceObject>, nodes: Api<Node>, 
     let _ = nodes.delete_collection(&DeleteParams::default(), &owned).await;
 }
 
-/// Adds simulated nodes with `more` merged into each, and waits until they are schedulable.
+/// Adds simulated nodes with `overrides` merged into each, and waits until they are schedulable.
 pub(super) async fn add_nodes(cluster: &Cluster, names: &[String], more: &Value) -> anyhow::Result<()> {
     let nodes: Api<Node> = Api::all(cluster.client());
     for (index, name) in names.iter().enumerate() {

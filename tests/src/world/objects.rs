@@ -85,7 +85,7 @@ impl Namespace {
     pub async fn ready(&self, pod: &str, within: Duration) -> anyhow::Result<PodInfo> {
         self.eventually(&format!("the pod {pod} to be Ready"), within, async || {
             let info = self.pod_info(pod).await?;
-            ensure!(info.ready, "it is {:?}", info.pod.status.and_then(|status| status.phase));
+            ensure!(info.ready, "the pod's phase is {:?}", info.pod.status.and_then(|status| status.phase));
             Ok(info)
         })
         .await

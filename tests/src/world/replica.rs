@@ -83,7 +83,7 @@ impl Belay {
     /// Returns the addresses of all webhook replicas.
     ///
     /// # Errors
-    /// When there are none, or they cannot be reached.
+    /// If there are none, or a replica has no IPv4 address yet.
     pub async fn replicas(&self, ns: &Namespace) -> anyhow::Result<Vec<SocketAddr>> {
         let pods = self.webhook_pods().await?;
         ensure!(!pods.is_empty(), "there are no webhook replicas");

@@ -7,10 +7,10 @@ fn busy_runner_stays_registered_and_deregistered_gets_no_job() {
     github.online("idle", "2");
     let job = github.start_job("busy").unwrap();
     assert_eq!(github.job("busy").unwrap(), job);
-    assert!(!github.deregister("busy"), "its job runs");
+    assert!(!github.deregister("busy"), "a runner with a running job must stay registered");
     assert!(github.deregister("idle"));
-    assert!(github.start_job("idle").is_err(), "it is not registered");
-    assert!(github.start_job("busy").is_err(), "it has a job");
+    assert!(github.start_job("idle").is_err(), "a deregistered runner must not get a job");
+    assert!(github.start_job("busy").is_err(), "a busy runner must not get a second job");
     github.finish_job("busy", Some("1")).unwrap();
     assert!(github.deregister("busy"));
     assert_eq!(github.lost(), Vec::<String>::new());

@@ -21,5 +21,5 @@ fn tail_returns_the_requested_number_of_lines() {
     {
         assert_eq!(&text[start_of_tail(text, lines)..], expected.as_bytes(), "{lines}");
     }
-    assert_eq!(&b"one\ntwo"[start_of_tail(b"one\ntwo", 1)..], b"two", "an unfinished line is a line");
+    assert_eq!(&b"one\ntwo"[start_of_tail(b"one\ntwo", 1)..], b"two", "a last line without a newline must count");
 }

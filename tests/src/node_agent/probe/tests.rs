@@ -6,7 +6,7 @@ fn initial_period_does_not_shorten_the_failure_threshold() {
         Probe { period_seconds: Some(1), failure_threshold: Some(2), success_threshold: Some(2), ..Probe::default() };
     let mut tally = Tally::new(&probe);
     let quick: Vec<Option<bool>> = (0..20).map(|_| tally.record(false)).collect();
-    assert_eq!(quick.iter().filter(|verdict| verdict.is_none()).count(), 19, "20 quick ones are two periods");
+    assert_eq!(quick.iter().filter(|verdict| verdict.is_none()).count(), 19, "two periods are 20 initial probes");
     assert_eq!(quick.last(), Some(&Some(false)));
     assert_eq!(tally.pause(), INITIAL_PERIOD);
     let answers = [true, true, false, true, false, false, false, true, true];

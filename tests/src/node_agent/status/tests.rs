@@ -23,12 +23,12 @@ fn the_phase_follows_the_containers() {
         ..waiting.clone()
     };
     for (why, states, over, expected) in [
-        ("nothing has started", vec![waiting.clone(), waiting.clone()], false, "Pending"),
-        ("one has started", vec![waiting, running(false)], false, "Running"),
-        ("waiting for its restart", vec![crashed], false, "Running"),
-        ("ended, to be started again", vec![ended(1)], false, "Running"),
-        ("all ended well", vec![ended(0), ended(0)], true, "Succeeded"),
-        ("one failed", vec![ended(0), ended(3)], true, "Failed"),
+        ("no container has started", vec![waiting.clone(), waiting.clone()], false, "Pending"),
+        ("one container has started", vec![waiting, running(false)], false, "Running"),
+        ("a crashed container is waiting to restart", vec![crashed], false, "Running"),
+        ("a container exited and will be restarted", vec![ended(1)], false, "Running"),
+        ("all containers exited with code 0", vec![ended(0), ended(0)], true, "Succeeded"),
+        ("one container failed", vec![ended(0), ended(3)], true, "Failed"),
     ] {
         assert_eq!(phase(&states, over), expected, "{why}");
     }
@@ -38,10 +38,10 @@ fn the_phase_follows_the_containers() {
 fn readiness_is_stale_only_if_the_ready_condition_differs() {
     for (why, conditions, ready, expected) in [
         ("no conditions", json!([]), true, false),
-        ("the same", json!([{ "type": "Ready", "status": "True" }]), true, false),
-        ("set to False by another", json!([{ "type": "Ready", "status": "False" }]), true, true),
-        ("set to True by another", json!([{ "type": "Ready", "status": "True" }]), false, true),
-        ("another condition", json!([{ "type": "PodScheduled", "status": "False" }]), true, false),
+        ("Ready matches the containers", json!([{ "type": "Ready", "status": "True" }]), true, false),
+        ("another client set Ready to False", json!([{ "type": "Ready", "status": "False" }]), true, true),
+        ("another client set Ready to True", json!([{ "type": "Ready", "status": "True" }]), false, true),
+        ("only another condition is False", json!([{ "type": "PodScheduled", "status": "False" }]), true, false),
     ] {
         let pod: Pod = serde_json::from_value(json!({ "status": { "conditions": conditions } })).unwrap();
         assert_eq!(has_stale_readiness(&pod, &[running(ready)]), expected, "{why}");

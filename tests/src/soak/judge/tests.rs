@@ -64,14 +64,14 @@ fn double_restart_is_detected_by_audit_log_or_revision() {
     let dry = Write { dry_run: true, ..restart(2, &["v1"]) };
     let of_somebody = Write { user: "admin".into(), ..restart(2, &["v1"]) };
     for (name, writes, end, expected) in [
-        ("one each", vec![restart(1, &["v1"]), restart(2, &["v1", "v2"])], deployment("3", &["v1", "v2"]), vec![]),
-        ("two for one", vec![restart(1, &["v1"]), restart(2, &["v1"])], deployment("3", &["v1"]), double),
+        ("once per pod", vec![restart(1, &["v1"]), restart(2, &["v1", "v2"])], deployment("3", &["v1", "v2"]), vec![]),
+        ("two restarts for one pod", vec![restart(1, &["v1"]), restart(2, &["v1"])], deployment("3", &["v1"]), double),
         ("the second was rejected", vec![restart(1, &["v1"]), refused], deployment("2", &["v1"]), vec![]),
         ("the second was a dry run", vec![restart(1, &["v1"]), dry], deployment("2", &["v1"]), vec![]),
-        ("by another user", vec![restart(1, &["v1"]), of_somebody], deployment("2", &["v1"]), vec![]),
-        ("not in the log, and in the record", vec![], deployment("2", &["v1"]), vec![]),
+        ("another user made the second", vec![restart(1, &["v1"]), of_somebody], deployment("2", &["v1"]), vec![]),
+        ("a restart is recorded but missing from the audit log", vec![], deployment("2", &["v1"]), vec![]),
         (
-            "not in the log",
+            "an extra revision is neither recorded nor in the audit log",
             vec![restart(1, &["v1"])],
             deployment("3", &["v1"]),
             vec![(Invariant::DoubleRestart, "web")],
@@ -108,7 +108,7 @@ fn late_denials_are_violations_and_faults_excuse_late_releases() {
     for (name, writes, hold, faults, expected) in [
         ("denied in time", vec![eviction(60, "web-1", 429, by_belay)], hold(60, Some(61)), vec![], vec![]),
         ("denied late", vec![eviction(63, "web-1", 429, by_belay)], hold(60, Some(61)), vec![], late.clone()),
-        ("by a budget", vec![eviction(63, "web-1", 429, "a budget")], hold(60, Some(61)), vec![], vec![]),
+        ("denied by a PDB", vec![eviction(63, "web-1", 429, "a budget")], hold(60, Some(61)), vec![], vec![]),
         ("another pod", vec![eviction(63, "web-2", 429, by_belay)], hold(60, Some(61)), vec![], vec![]),
         ("released late", vec![], hold(60, Some(80)), vec![], late.clone()),
         ("released late after faults", vec![], hold(60, Some(80)), vec![fault(55, 62), fault(70, 74)], vec![]),
@@ -125,9 +125,9 @@ fn eviction_before_the_job_finishes_is_a_lost_job() {
     let done = |second| write(second, "admin", "patch", "pods", "worker");
     let by_belay = Write { user: CONTROLLER.into(), ..done(1) };
     for (name, writes, lost) in [
-        ("after", vec![eviction(1, "worker", 429, "no"), done(5), eviction(6, "worker", 201, "")], false),
-        ("before", vec![eviction(4, "worker", 201, ""), done(5)], true),
-        ("never done", vec![eviction(4, "worker", 201, "")], true),
+        ("evicted when idle", vec![eviction(1, "worker", 429, "no"), done(5), eviction(6, "worker", 201, "")], false),
+        ("evicted before the job finished", vec![eviction(4, "worker", 201, ""), done(5)], true),
+        ("the job never finished", vec![eviction(4, "worker", 201, "")], true),
         ("a hint is not the end of a job", vec![by_belay, eviction(4, "worker", 201, "")], true),
         ("never evicted", vec![eviction(4, "worker", 429, "")], false),
     ] {
@@ -141,8 +141,8 @@ fn endpoint_lag_requires_an_outage_before_the_endpoints_update() {
     let told = |second| write(second, "endpointslice-controller", "update", "endpointslices", "web-x7");
     let dies = |second, api_server| FaultWindow { from: at(second), to: at(second + 9), api_server };
     for (name, writes, fault, expected) in [
-        ("killed without an update", vec![goes.clone()], dies(11, true), true),
-        ("evicted", vec![eviction(10, "web-1", 201, "")], dies(11, true), true),
+        ("API server killed, endpoints not updated", vec![goes.clone()], dies(11, true), true),
+        ("the pod was evicted instead of deleted", vec![eviction(10, "web-1", 201, "")], dies(11, true), true),
         ("updated before the kill", vec![goes.clone(), told(11)], dies(12, true), false),
         ("killed before the watch event was sent", vec![goes.clone(), told(11)], dies(11, true), true),
         ("Belay was killed during the write", vec![goes.clone(), told(11)], dies(11, false), false),
@@ -151,11 +151,11 @@ fn endpoint_lag_requires_an_outage_before_the_endpoints_update() {
         ("updated well before the request", vec![goes.clone(), told(13)], dies(11, true), false),
         ("updated late without an outage", vec![goes.clone(), told(15)], dies(11, false), false),
         ("of another Service", vec![goes.clone(), Write { name: "web2-x".into(), ..told(11) }], dies(12, true), true),
-        ("only Belay died", vec![goes.clone()], dies(11, false), false),
-        ("it died long before", vec![eviction(12, "web-1", 201, "")], dies(2, true), false),
-        ("only its API server was back", vec![eviction(10, "web-1", 201, "")], dies(2, true), true),
-        ("its controllers were back too", vec![goes.clone()], dies(2, true), false),
-        ("it died after", vec![goes], dies(18, true), false),
+        ("only Belay was killed", vec![goes.clone()], dies(11, false), false),
+        ("the outage ended before the eviction", vec![eviction(12, "web-1", 201, "")], dies(2, true), false),
+        ("only the API server had recovered", vec![eviction(10, "web-1", 201, "")], dies(2, true), true),
+        ("the controllers had recovered too", vec![goes.clone()], dies(2, true), false),
+        ("the outage started after the request", vec![goes], dies(18, true), false),
         ("the pod was not deleted", vec![], dies(11, true), false),
     ] {
         assert_eq!(is_endpoint_lag(&writes, &[fault], "web", "web-1", at(16)), expected, "{name}");

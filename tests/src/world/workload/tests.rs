@@ -6,9 +6,9 @@ fn a_rollout_is_complete_when_every_replica_is_new_and_available() {
     for (why, change, expected) in [
         ("complete", json!({}), true),
         ("stale status", json!({ "observedGeneration": 1 }), false),
-        ("old ones left", json!({ "replicas": 3 }), false),
-        ("too few new ones", json!({ "updatedReplicas": 1 }), false),
-        ("not available yet", json!({ "availableReplicas": 1 }), false),
+        ("old replicas remain", json!({ "replicas": 3 }), false),
+        ("too few replicas are updated", json!({ "updatedReplicas": 1 }), false),
+        ("a replica is not available yet", json!({ "availableReplicas": 1 }), false),
     ] {
         let mut status = complete.clone();
         merge(&mut status, &change);
