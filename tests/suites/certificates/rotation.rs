@@ -56,7 +56,7 @@ fn no_call_fails_during_renewal_ca_rotation_and_restarts() {
         let next = published.next().context("the published Secret has no next CA")?.certificate().clone();
         ensure!(published.active() == restored.active(), "the next CA signs before it is trusted everywhere");
         let served: Vec<_> = published.retiring().collect();
-        ensure!(served == [first.active().certificate()], "the CA that signed the served leaves is not kept as retiring");
+        ensure!(served == [first.active().certificate()], "the CA of the served leaves is not kept as retiring");
         wait_for_bundle(ns, seen, &published.bundle_pem()).await?;
         hammer.ensure_no_failures(ns, "the Publish step").await?;
 

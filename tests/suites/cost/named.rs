@@ -37,7 +37,8 @@ fn negative_cost_selects_a_pod_when_deployment_opts_out() {
             ns.web("agents").replicas(4).grace(1).annotation("belay.dev/deletion-cost", "Off").create().await?;
         agents.available(SOON).await?;
         wait_for_no_costs(ns, belay, &agents).await?;
-        // Remove the opt-out from the Deployment. The ReplicaSet keeps its copy of the annotation, which Belay must ignore.
+        // Remove the opt-out from the Deployment. The ReplicaSet keeps its copy of the annotation, which Belay must
+        // ignore.
         ns.kubectl(["annotate", "deployment/agents", "belay.dev/deletion-cost-"]).ok().await?;
         order(ns, belay, &agents).await?;
         ns.kubectl(["annotate", "deployment/agents", "belay.dev/deletion-cost=Off"]).ok().await?;

@@ -35,7 +35,8 @@ fn scaling_empties_nodes_in_order_without_writes() {
 #[test]
 fn cordoned_node_empties_first_and_fullest_node_last() {
     cost_test("cordoned", async |ns: &Namespace, belay: &Belay| {
-        // The first node by name is the fullest. Every node fits three `web` pods, and this one also has seven pinned pods.
+        // The first node by name is the fullest. Every node fits three `web` pods, and this one also has seven
+        // pinned pods.
         let full = nodes(ns, 1, 10).await?.swap_remove(0);
         nodes(ns, 2, 3).await?;
         only_on(ns.web("heavy").replicas(7).grace(1), &full).create().await?.available(SOON).await?;

@@ -248,7 +248,7 @@ fn invalid_policy_is_rejected_or_reported_in_status() {
             async move { ns.kubectl(["apply", "-f", "-"]).stdin(&yaml).output().await }
         };
         let table = [
-            ("both target fields", "{targetRef: {name: a}, selector: {matchLabels: {a: b}}}", "exactly one of targetRef"),
+            ("both targets", "{targetRef: {name: a}, selector: {matchLabels: {a: b}}}", "exactly one of targetRef"),
             ("a target in another API group", "{targetRef: {apiVersion: batch/v1, name: a}}", "must be apps/v1"),
             ("no target", "{}", "exactly one of targetRef"),
             ("an empty selector", "{selector: {}}", "selector must not be empty"),

@@ -147,7 +147,7 @@ async fn after_the_withdrawal(
         }
     };
     tokio::select! {
-        clean = ns.eventually("the command is cleaned up", PATIENCE, async || ensure_nothing_is_left(ns).await) => clean?,
+        clean = ns.eventually("cleanup is complete", PATIENCE, async || ensure_nothing_is_left(ns).await) => clean?,
         () = repeated => bail!("the intercepting webhook stopped"),
     }
     kill_the_leader(ns, belay).await

@@ -81,7 +81,7 @@ pub(crate) async fn strand_controllers(ns: &Namespace, belay: &Belay, stranded: 
         return belay.wait_until_available(PATIENCE).await;
     }
     ns.eventually("no controller runs", PATIENCE, async || {
-        ensure!(belay.controller_pods().await?.iter().all(|pod| pod.node.is_empty()), "a controller is still on a node");
+        ensure!(belay.controller_pods().await?.iter().all(|pod| pod.node.is_empty()), "a controller still runs");
         Ok(())
     })
     .await

@@ -48,7 +48,7 @@ async fn ensure_missing_permissions_are_reported(ns: &Namespace, pod: &str) -> a
     ensure!(matches!(*why, [line] if line.contains("nodes is forbidden")), "{words}");
 
     let fit = ns
-        .eventually("the user operator is authorized", SOON, async || belay_json(ns, &["fit", "--as=operator"], "").await)
+        .eventually("operator is authorized", SOON, async || belay_json(ns, &["fit", "--as=operator"], "").await)
         .await?;
     let slices = items(&fit["unread"]).find(|unread| unread["kind"] == "ResourceSlice");
     ensure!(slices.is_some_and(|unread| text(&unread["message"]).contains("is forbidden")), "{fit:#}");

@@ -115,7 +115,7 @@ pub(crate) async fn settled(
                 pending.push(pod.name);
             }
         }
-        ensure!((nodes.values().sum(), pending.len()) == (running, refused), "running: {nodes:?}, pending: {pending:?}");
+        ensure!((nodes.values().sum(), pending.len()) == (running, refused), "running {nodes:?}, pending {pending:?}");
         Ok((nodes, pending))
     })
     .await
