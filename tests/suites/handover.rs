@@ -1,4 +1,7 @@
-//! Tests Scale handovers, handovers that node removal starts, and real eviction clients.
+//! Tests Scale handovers, handovers that start when a node is being removed, and real eviction clients.
+//!
+//! A handover gets a replacement pod to serve before a pod is evicted. A Scale handover does that with a surge: Belay
+//! raises the replica count, and restores it afterwards.
 //!
 //! Pod availability is measured with a watch. Writes and denied evictions are counted in the API server's audit log.
 //! The tests share one control plane and one Belay installation. They run in parallel, each with its own namespace and

@@ -173,7 +173,7 @@ fn nothing_is_wider_than_the_window() {
         for width in [360, 700, 1200, 2000] {
             browser.resize(width).unwrap();
             let found = browser.evaluate("document.documentElement.scrollWidth").unwrap().as_u64().unwrap();
-            assert!(found <= u64::from(width), "{name} is {found} wide in {width}");
+            assert!(found <= u64::from(width), "{name} is {found} px wide in a {width} px window");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! The ConsolidationPlan from installation to uninstall, on a dedicated control plane. The tests use node groups
-//! instead of Karpenter NodePools.
+//! The ConsolidationPlan from installation to uninstall, on a dedicated control plane. In `Advise` mode, the leader
+//! publishes in this object which nodes could be removed. The tests use node groups instead of Karpenter NodePools.
 
 mod costs;
 mod stage;
@@ -35,6 +35,7 @@ fn plan_is_published_updated_on_change_and_deleted() {
     });
 }
 
+/// Checks that the plan, an Event and a metric report a `do-not-disrupt` pod that keeps the pool from shrinking.
 async fn one_pod_blocks_the_pool(ns: &Namespace, belay: &Belay, nodes: &[String]) -> anyhow::Result<()> {
     ns.kubectl(["annotate", &format!("pod/on-{}", nodes[0]), "karpenter.sh/do-not-disrupt=true"]).ok().await?;
     for node in &nodes[1..] {
@@ -42,7 +43,7 @@ async fn one_pod_blocks_the_pool(ns: &Namespace, belay: &Belay, nodes: &[String]
     }
     wait_for_matching_plan(ns, belay, |plan| plan["total"]["nodes"] == 0 && plan["keptBy"][0]["nodePool"] == "general")
         .await?;
-    ns.eventually("an Event names the pod", SOON, async || {
+    ns.eventually("a NodePoolKept Event reports the blocking pod", SOON, async || {
         let told = ["get", "events", "--all-namespaces", "--field-selector=reason=NodePoolKept"];
         let told = ns.cluster().kubectl(told).ok().await?;
         ensure!(told.contains(&format!("the pod {}/on-{}", ns.name(), nodes[0])), "{told}");
@@ -56,13 +57,13 @@ async fn one_pod_blocks_the_pool(ns: &Namespace, belay: &Belay, nodes: &[String]
 
 async fn unchanged_plan_is_not_rewritten(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
     let before = writes(ns)?;
-    ns.throughout("nothing is written", Duration::from_secs(3), async || {
+    ns.throughout("Belay does not rewrite the unchanged plan", Duration::from_secs(3), async || {
         ensure!(writes(ns)? == before, "{:#?}", ns.cluster().writes_by(BELAY_USER_PREFIX)?.last());
         Ok(())
     })
     .await?;
     transfer_leadership(ns, belay).await?;
-    ensure!(writes(ns)? == before, "the new leader has written: {:#?}", ns.cluster().writes_by(BELAY_USER_PREFIX)?);
+    ensure!(writes(ns)? == before, "new leader rewrote the plan: {:#?}", ns.cluster().writes_by(BELAY_USER_PREFIX)?);
     Ok(())
 }
 
@@ -71,7 +72,9 @@ async fn deleted_plan_is_recreated_and_refusals_are_shown(ns: &Namespace, belay:
     ns.eventually("the plan is recreated", SOON, async || published(ns).await).await?;
     let refused = json!([{"nodePool": "general", "message": "not a NodePool"}]);
     let patch = format!("--patch={}", json!({"status": {"refused": refused}}));
-    // A new leader clears `status.refused` once, because Advise mode has no refusals. So patch on every attempt.
+    // `status.refused` lists the pools in which Belay cannot execute the plan. Belay never fills it in Advise mode, so
+    // the test writes an entry itself. The new leader may still clear the field once, so the test writes the entry
+    // again on every attempt.
     ns.eventually("`belay plan` shows the refused pool", SOON, async || {
         ns.kubectl(["patch", "consolidationplan/cluster", "--subresource=status", "--type=merge", &patch]).ok().await?;
         let text = belay.run(["plan"]).await?.ok().await?;
@@ -80,7 +83,9 @@ async fn deleted_plan_is_recreated_and_refusals_are_shown(ns: &Namespace, belay:
     })
     .await?;
 
-    // The annotation expires a few seconds after the last change to the cluster.
+    // With a duration as its value, `do-not-disrupt` protects a pod for that long after the pod started. Choose a
+    // duration that expires in about 4 s. No object changes when it expires, so Belay must update the plan without a
+    // watch event.
     let started = ns.list("pods").await?[0]["status"]["startTime"].as_str().unwrap_or_default().parse()?;
     let kept_for = belay_e2e::clock::now().duration_since(started).as_secs() + 4;
     let annotation = format!("karpenter.sh/do-not-disrupt={kept_for}s");
@@ -94,7 +99,8 @@ async fn forbidden_kind_is_reported_and_holds_still_work(ns: &Namespace, belay: 
     let rules: Vec<_> = rules.filter(|rule| rule["apiGroups"] != json!(["policy"])).collect();
     let patch = format!("--patch={}", json!({"rules": rules}));
     ns.kubectl(["patch", "clusterrole/belay-planner", "--type=merge", "--field-manager=helm", &patch]).ok().await?;
-    // Permissions are not checked again for a running watch, so change the leader.
+    // The API server does not check permissions again for a running watch. A new leader starts new watches, so transfer
+    // the leadership.
     transfer_leadership(ns, belay).await?;
     ns.eventually("the plan reports the unreadable kind", SOON, async || {
         let unread = &published(ns).await?["unread"][0];
@@ -121,7 +127,7 @@ async fn plan_reads_prices_from_config_map_without_holds(ns: &Namespace, belay: 
     values["consolidation"]["instanceTypes"] = json!("types");
     values["evictionHold"] = json!({"enabled": false});
     belay.upgrade(values).await?;
-    ns.eventually("the plan says that the ConfigMap is missing", SOON, async || {
+    ns.eventually("the plan reports that the ConfigMap is missing", SOON, async || {
         let unread = &published(ns).await?["unread"];
         ensure!(unread.to_string().contains("belay-system/types does not exist"), "{unread}");
         Ok(())
@@ -142,7 +148,7 @@ async fn plan_reads_prices_from_config_map_without_holds(ns: &Namespace, belay: 
 }
 
 async fn is_gone(ns: &Namespace) -> anyhow::Result<()> {
-    ns.eventually("no plan is left", SOON, async || {
+    ns.eventually("the ConsolidationPlan is deleted", SOON, async || {
         let left = ns.list("consolidationplans").await?;
         ensure!(left.is_empty(), "{left:?}");
         Ok(())

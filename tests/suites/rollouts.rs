@@ -16,7 +16,8 @@ fn with_rollout(name: &str, strategy: &Value, body: impl AsyncFnOnce(&Namespace)
         let (program, definitions) = tokio::task::spawn_blocking(programs::argo_rollouts).await??;
         cluster.install_crds(&definitions).await?;
         cluster.belay_with(json!({"admissionPolicy": {"enabled": true}})).await?;
-        // The controller would listen on all addresses. With an invalid port it does not listen, but keeps running.
+        // By default, the controller listens on all addresses. With invalid ports it does not listen, but keeps
+        // running.
         let args = ["--namespaced", "-n", ns.name(), "--leader-elect=false", "--metricsPort=-1", "--healthzPort=-1"];
         let controller = Tool::new(cluster.control_plane().spawner().clone(), &program, args);
         let _controller = controller.env("KUBECONFIG", cluster.kubeconfig()).start().await?;

@@ -17,7 +17,7 @@ async fn helm(ns: &Namespace, args: &[&str]) -> anyhow::Result<()> {
     Belay::in_cluster(ns.cluster()).wait_until_available(SOON).await
 }
 
-/// Starts a surge whose pod is unschedulable, and waits until the denial contains `words`.
+/// Starts a surge whose pod is unschedulable, and waits until the denial contains `expected`.
 async fn held(ns: &Namespace, victim: &PodInfo, words: &str) -> anyhow::Result<()> {
     ns.cordon(&victim.node).await?;
     ns.eventually("the surge pod is unschedulable", SOON, async || {
@@ -139,7 +139,7 @@ fn upgrade_and_roll_back(release: Release) {
 
         helm(ns, &["rollback", "belay", "1"]).await?;
         ensure_holds_continue(ns, &victim).await?;
-        ns.eventually("no plan is left", SOON, async || {
+        ns.eventually("the ConsolidationPlan is deleted", SOON, async || {
             let plans = ns.list("consolidationplans").await?;
             ensure!(plans.is_empty(), "{plans:?}");
             Ok(())

@@ -57,7 +57,7 @@ async fn drain_and_check_handover(scene: Scene<'_>, governor: &str, field: &str,
     let object = ns.get(governor, "web").await?;
     ensure!(object["spec"][field] == minimum, "{}", object["spec"]);
     let most = scene.availability.max_non_terminating();
-    ensure!(most == 4, "there were up to {most} pods");
+    ensure!(most == 4, "the pod count peaked at {most}, expected 4");
     scene.ensure_served().await
 }
 

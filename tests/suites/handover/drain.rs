@@ -34,7 +34,7 @@ fn drained_pod_is_replaced_and_removed_by_scale_down() {
         let now = scene.at_rest().await?;
         scene.ensure_moved(&now, &[&node])?;
         let most = scene.availability.max_non_terminating();
-        ensure!(most == 4, "there were up to {most} pods");
+        ensure!(most == 4, "the pod count peaked at {most}, expected 4");
         let written = written_by_belay(ns, "deployments", "replicas")?;
         ensure!(written == up_and_back(3), "{written:?}");
         for reason in ["EvictionHeld", "EvictionReleased"] {
@@ -58,7 +58,7 @@ fn pods_on_one_node_move_in_turn_with_one_surge_replica() {
             handed_over(ns, victim).await?;
         }
         let most = scene.availability.max_non_terminating();
-        ensure!(most == 4, "there were up to {most} pods");
+        ensure!(most == 4, "the pod count peaked at {most}, expected 4");
         let written = written_by_belay(ns, "deployments", "replicas")?;
         ensure!(written == up_and_back(3), "{written:?}");
         scene.ensure_served().await
@@ -96,7 +96,7 @@ fn surge_replicas_sets_number_of_concurrent_handovers() {
         ns.nodes(2).await?;
         scene.drained(&node, "--timeout=180s").await?;
         let most = scene.availability.max_non_terminating();
-        ensure!(most == 5, "there were up to {most} pods");
+        ensure!(most == 5, "the pod count peaked at {most}, expected 5");
         let written = written_by_belay(ns, "deployments", "replicas")?;
         ensure!(
             written.iter().all(|number| number.as_i64().is_some_and(|number| (3..=5).contains(&number))),

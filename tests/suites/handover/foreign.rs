@@ -49,7 +49,7 @@ impl<'a> Surging<'a> {
             let record = self.scene.surged().await?;
             let deployment = ns.get("deployment", "web").await?;
             ensure!(deployment["spec"]["replicas"] == replicas && record["renewed"] == true, "{record}");
-            ensure!(record["since"] == self.record["since"], "{record}, and before {}", self.record);
+            ensure!(record["since"] == self.record["since"], "the surge restarted: {record}, was {}", self.record);
             Ok(())
         })
         .await
@@ -110,7 +110,7 @@ fn surge_continues_from_replica_count_set_by_user() {
         let exit = surging.drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
         handed_over(ns, &surging.victim).await?;
-        ns.eventually("the user's five replicas are there", PATIENCE, async || {
+        ns.eventually("the Deployment has the five replicas that the user set", PATIENCE, async || {
             surge::ensure_none(ns, "deployment", "web").await?;
             let deployment = surging.scene.web.complete().await?;
             ensure!(deployment.spec.replicas == Some(5), "{:?}", deployment.spec.replicas);

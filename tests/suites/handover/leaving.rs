@@ -43,7 +43,7 @@ fn uninstall_during_surge_restores_replica_counts() {
         }
 
         belay.uninstall().await?;
-        ns.eventually("everything is restored", PATIENCE, async || {
+        ns.eventually("replica counts and pod annotations are restored", PATIENCE, async || {
             surge::ensure_none(ns, "deployment", "web").await?;
             surge::ensure_none(&other, "scaledobjects", "web").await?;
             let object = other.get("scaledobjects", "web").await?;
@@ -53,7 +53,7 @@ fn uninstall_during_surge_restores_replica_counts() {
             for (ns, victim) in [(ns, &victims[0]), (&other, &victims[1])] {
                 let pod = ns.pod_info(&victim.name).await?.pod;
                 let left = pod.annotations().keys().find(|key| [COST, MANAGED].contains(&key.as_str()));
-                ensure!(left.is_none(), "{left:?} is left on {}", victim.name);
+                ensure!(left.is_none(), "the annotation {left:?} remains on {}", victim.name);
             }
             Ok(())
         })

@@ -57,7 +57,7 @@ fn cordon_moves_single_pod_before_drain() {
         moved(ns, &web, &victim).await?;
         let exit = ns.drain(&victim.node, &["--timeout=60s"]).await?.exit(SOON).await?;
         ensure!(exit.success() && !exit.text().contains("will retry"), "{exit}");
-        ensure!(restarts(ns, "web").await? == 1, "the drain restarted it again");
+        ensure!(restarts(ns, "web").await? == 1, "the drain restarted the Deployment again");
         let served = load.stop().await;
         ensure!(served.failed() == 0, "{served}");
         Ok(())

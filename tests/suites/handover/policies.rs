@@ -17,7 +17,7 @@ use crate::support::{SOON, hold_in_phase, protected_web, restarts};
 /// The controller's user name.
 const CONTROLLER: &str = "system:serviceaccount:belay-system:belay-controller";
 
-/// The prefix that the API server puts before the policy's message.
+/// The prefixes that the API server puts before each policy's message.
 const RECORDS: &str = "ValidatingAdmissionPolicy 'belay-records'";
 const LIMITS: &str = "ValidatingAdmissionPolicy 'belay-limits'";
 
@@ -29,7 +29,7 @@ fn everything() -> anyhow::Result<Value> {
     Ok(all)
 }
 
-/// Runs kubectl and checks that it fails with output that contains all of `words`.
+/// Runs kubectl and checks that it fails with output that contains all of `fragments`.
 async fn ensure_denied(ns: &Namespace, args: &[&str], words: &[&str]) -> anyhow::Result<()> {
     let exit = ns.kubectl(args).output().await?;
     let said = exit.to_string();
@@ -68,7 +68,7 @@ fn policies_protect_records_and_limit_controller_writes() {
         belay.uninstall().await?;
         let pod = ns.pod_info("busy").await?.pod;
         let left = serde_json::to_string(&pod.metadata.annotations)?;
-        ensure!(!left.contains("belay.dev/"), "{left} is left");
+        ensure!(!left.contains("belay.dev/"), "Belay's annotations remain after the uninstall: {left}");
         ns.eventually("the policies are gone", SOON, async || {
             ensure_allowed(ns, &["annotate", "pod", "busy", "belay.dev/managed={}"]).await
         })
@@ -88,7 +88,7 @@ async fn policies_are_in_force(ns: &Namespace) -> anyhow::Result<()> {
         for policy in ["belay-records", "belay-limits"] {
             let policy = ns.get("validatingadmissionpolicy", policy).await?;
             let (checked, meant) = (&policy["status"]["observedGeneration"], &policy["metadata"]["generation"]);
-            ensure!(checked == meant, "generation {checked} of {meant}");
+            ensure!(checked == meant, "observedGeneration is {checked}, expected {meant}");
             let warnings = &policy["status"]["typeChecking"]["expressionWarnings"];
             ensure!(warnings.is_null(), "{warnings}");
         }
@@ -140,7 +140,7 @@ async fn restart_and_rollouts_are_allowed(ns: &Namespace) -> anyhow::Result<()> 
     ensure_allowed(ns, &["rollout", "restart", "deployment", "solo"]).await?;
     // The rollback restores the first ReplicaSet's annotations, which have no handover record.
     ensure_allowed(ns, &["rollout", "undo", "deployment", "solo", "--to-revision=1"]).await?;
-    ensure!(restarts(ns, "solo").await? == 0, "the old annotations are not back");
+    ensure!(restarts(ns, "solo").await? == 0, "the rollback did not restore the old annotations");
     solo.available(PATIENCE).await.map(drop)
 }
 
@@ -240,7 +240,7 @@ async fn patch_as_controller(ns: &Namespace, resource: &str, name: &str, body: S
     ns.client().request::<Value>(request.map_err(kube::Error::HttpError)?).await.map(drop)
 }
 
-/// Checks which patches the controller is allowed to send. The Deployment is in the namespace `released`.
+/// Checks which patches the controller is allowed to send. The Deployment is in the namespace `deployment_ns`.
 async fn controller_writes_are_limited(ns: &Namespace, released: &Namespace) -> anyhow::Result<()> {
     let place = |resource: &str| if resource == "deployment" { released } else { ns };
     let restart = "only the belay.dev/restart annotation in the pod template";

@@ -28,7 +28,7 @@ fn recreate_strategy_is_unsupported_with_scale() {
         ensure!(exit.success() && exit.text().contains("belay: not protected (Recreate)"), "{exit}");
         ensure!(!exit.text().contains("will retry"), "{exit}");
         ensure!(holds(ns).await?.is_empty());
-        ensure!(written_by_belay(ns, "deployments", "replicas")?.is_empty(), "it was scaled");
+        ensure!(written_by_belay(ns, "deployments", "replicas")?.is_empty(), "Belay scaled the Deployment");
         surge::ensure_none(ns, "deployment", "web").await
     });
 }

@@ -1,4 +1,5 @@
-//! Helpers that read surge records and the replica counts that Belay wrote.
+//! Helpers that read the replica counts that Belay wrote, and surge records. A surge record is the annotation in which
+//! Belay stores the value that it raised, so that it can restore it.
 
 use std::time::Duration;
 
@@ -24,8 +25,8 @@ pub(crate) async fn record(ns: &Namespace, resource: &str, name: &str) -> anyhow
 
 /// Waits until an object has a surge record, and returns it.
 pub(crate) async fn begun(ns: &Namespace, resource: &str, name: &str) -> anyhow::Result<Value> {
-    ns.eventually(&format!("a surge of {resource}/{name}"), PATIENCE, async || {
-        record(ns, resource, name).await?.context("there is no record")
+    ns.eventually(&format!("a surge of {resource}/{name} starts"), PATIENCE, async || {
+        record(ns, resource, name).await?.context("no surge record yet")
     })
     .await
 }

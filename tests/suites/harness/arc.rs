@@ -40,9 +40,9 @@ fn runner_owns_its_pod_and_is_deleted_when_job_completes() {
             ensure!(status["jobRequestId"] == 1001 && status["jobId"].is_string() == reported, "{status}");
         }
         arc.complete(name).await?;
-        ns.eventually("runner and pod to be gone", SOON, async || {
-            ensure!(arc.runner(name).await?.is_none(), "the runner is there");
-            ensure!(ns.api::<Pod>().get_opt(name).await?.is_none(), "the pod is there");
+        ns.eventually("the runner and its pod are deleted", SOON, async || {
+            ensure!(arc.runner(name).await?.is_none(), "the runner still exists");
+            ensure!(ns.api::<Pod>().get_opt(name).await?.is_none(), "the pod still exists");
             Ok(())
         })
         .await?;
@@ -65,19 +65,19 @@ fn runner_deletion_waits_only_for_running_job() {
             arc.api().delete(name, &DeleteParams::default()).await?;
         }
         let gone = async |name: &str| {
-            ensure!(ns.api::<Pod>().get_opt(name).await?.is_none(), "its pod is there");
-            ensure!(arc.runner(name).await?.is_none(), "it is there");
+            ensure!(ns.api::<Pod>().get_opt(name).await?.is_none(), "the pod still exists");
+            ensure!(arc.runner(name).await?.is_none(), "the runner still exists");
             anyhow::Ok(())
         };
-        ns.eventually("the idle runner to be gone", SOON, async || gone(idle).await).await?;
-        ensure!(arc.start_job(idle).is_err(), "a runner that is gone got a job");
+        ns.eventually("the idle runner is deleted", SOON, async || gone(idle).await).await?;
+        ensure!(arc.start_job(idle).is_err(), "a deleted runner got a job");
         ns.throughout("the busy runner keeps running", Duration::from_secs(2), async || {
-            ensure!(!ns.pod_info(busy).await?.terminating, "its pod is terminating");
+            ensure!(!ns.pod_info(busy).await?.terminating, "the busy runner's pod is terminating");
             Ok(())
         })
         .await?;
         arc.complete(busy).await?;
-        ns.eventually("the busy runner to be gone", SOON, async || gone(busy).await).await?;
+        ns.eventually("the busy runner is deleted", SOON, async || gone(busy).await).await?;
         ensure!(arc.lost().is_empty(), "{:?}", arc.lost());
         Ok(())
     });
@@ -94,7 +94,7 @@ fn evicted_runner_loses_job_and_gets_new_pod() {
         let before = ns.pod_info(name).await?;
         arc.assign(name, Listener::New).await?;
         ns.api::<Pod>().evict(name, &EvictParams::default()).await?;
-        ns.eventually("a new pod with the same name", SOON, async || {
+        ns.eventually("a new pod with the same name is Ready", SOON, async || {
             let now = ns.pod_info(name).await?;
             ensure!(now.uid != before.uid && now.ready, "{} is not Ready", now.uid);
             Ok(())

@@ -18,7 +18,7 @@ fn scaled_object_minimum_scales_workload_up() {
         let keda = Keda::start(ns).await?;
         keda.scaled_object("web", 2, 5).await?;
         let has = async |replicas: i32| {
-            ns.eventually(&format!("{replicas} replicas"), SOON, async || {
+            ns.eventually(&format!("the Deployment has {replicas} replicas"), SOON, async || {
                 let found = web.deployment().await?.spec.replicas;
                 ensure!(found == Some(replicas), "{found:?}");
                 Ok(())
@@ -29,7 +29,7 @@ fn scaled_object_minimum_scales_workload_up() {
         for (minimum, expected) in [(4, 4), (1, 4)] {
             let patch = Patch::Merge(json!({ "spec": { "minReplicaCount": minimum } }));
             ns.custom(&scaled_objects()).patch("web", &PatchParams::default(), &patch).await?;
-            ns.eventually("the autoscaler follows", SOON, async || {
+            ns.eventually("the autoscaler has the ScaledObject's minimum", SOON, async || {
                 let autoscaler = ns.get("horizontalpodautoscaler", "keda-hpa-web").await?;
                 ensure!(autoscaler["spec"]["minReplicas"] == minimum, "{}", autoscaler["spec"]);
                 Ok(())

@@ -19,9 +19,9 @@ fn belay_is_installed_killed_and_uninstalled() {
         ensure!(webhooks.len() >= 2 && webhooks.iter().all(|pod| pod.ready), "{webhooks:?}");
         ensure!(!belay.metrics(&webhooks[0]).await?.is_empty(), "no metrics");
 
-        let leader = ns.eventually("a leader", SOON, async || belay.leader().await).await?;
+        let leader = ns.eventually("a leader is elected", SOON, async || belay.leader().await).await?;
         belay.kill(&leader)?;
-        ns.eventually("the killed leader to be restarted", SOON, async || {
+        ns.eventually("the killed leader has restarted", SOON, async || {
             let pods = belay.controller_pods().await?;
             let same = pods.iter().find(|pod| pod.uid == leader.uid);
             let restarts = same.and_then(|pod| pod.pod.status.clone()?.container_statuses?.pop());
@@ -29,7 +29,7 @@ fn belay_is_installed_killed_and_uninstalled() {
             Ok(())
         })
         .await?;
-        ns.eventually("a leader again", SOON, async || belay.leader().await).await?;
+        ns.eventually("a leader is elected again", SOON, async || belay.leader().await).await?;
         ensure!(!belay.logs().is_empty(), "no logs");
         belay.uninstall().await?;
         ensure!(belay.webhook_pods().await?.iter().all(|pod| pod.terminating));

@@ -23,17 +23,17 @@ fn simulated_containers_exit_separately_with_given_code() {
             ns.pod(json!({ "metadata": { "name": pod }, "spec": spec })).await?;
             ns.ready(pod, SOON).await?;
             ns.cluster().node_agent().finish(ns.name(), pod, Some("job"), exit_code)?;
-            ns.eventually("one container to have ended", SOON, async || {
+            ns.eventually("only the first container has exited", SOON, async || {
                 let codes = exit_codes(&ns.pod_info(pod).await?.pod);
                 ensure!(codes == [Some(exit_code), None], "{codes:?}");
                 Ok(())
             })
             .await?;
-            ensure!(phase_of(ns, pod).await? == "Running", "the other one runs");
+            ensure!(phase_of(ns, pod).await? == "Running", "the pod is not Running although one container still runs");
             ns.cluster().finish_pod(ns.name(), pod, 0)?;
-            ns.eventually("the pod to have ended", SOON, async || {
+            ns.eventually("the pod has finished", SOON, async || {
                 let now = phase_of(ns, pod).await?;
-                ensure!(now == phase, "it is {now}");
+                ensure!(now == phase, "the pod's phase is {now}");
                 Ok(())
             })
             .await?;
@@ -49,7 +49,7 @@ fn restarted_container_keeps_running() {
         ns.pod(json!({ "metadata": { "name": "worker" } })).await?;
         ns.ready("worker", SOON).await?;
         ns.cluster().finish_pod(ns.name(), "worker", 0)?;
-        ns.eventually("one restart", SOON, async || {
+        ns.eventually("the container has restarted once", SOON, async || {
             let info = ns.pod_info("worker").await?;
             let restarts = info.restarts();
             ensure!(restarts == 1 && info.ready, "{restarts} restarts, ready: {}", info.ready);
@@ -84,7 +84,7 @@ fn helm_waits_for_hook_and_fails_if_hook_fails() {
         ensure!(install.success(), "{install}");
         let uninstall = helm(ns, "good", "", &["uninstall"]).await?;
         ensure!(uninstall.success(), "{uninstall}");
-        ensure!(uninstall.took >= Duration::from_secs(1), "it did not wait: {uninstall}");
+        ensure!(uninstall.took >= Duration::from_secs(1), "Helm did not wait for the hook: {uninstall}");
         let pods = ns.pods("job-name=hook").await?;
         let pod = pods.first().context("the hook ran no pod")?;
         ensure!(ns.cluster().pod_log(ns.name(), &pod.name)?.contains("the hook has run"));

@@ -66,7 +66,7 @@ fn cluster_is_cleaned_up_when_owner_is_killed() {
         .find_map(|line| line.ok()?.split_once(FACTS).map(|(_, facts)| facts.to_owned()))
         .expect("the owner did not list its resources");
     let remains = ClusterResources::parse(&facts).expect(&facts);
-    assert_eq!(remains.processes.len(), 5, "four components and a pod's program");
+    assert_eq!(remains.processes.len(), 5, "expected four control plane components and one pod process");
     for process in &remains.processes {
         assert!(Path::new(&format!("/proc/{process}")).exists(), "{process} does not run before its owner is killed");
     }
@@ -74,7 +74,7 @@ fn cluster_is_cleaned_up_when_owner_is_killed() {
     owner.wait().unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     runtime
-        .block_on(eventually("nothing to be left", Duration::from_secs(10), async || remains.ensure_gone()))
+        .block_on(eventually("the cluster is cleaned up", Duration::from_secs(10), async || remains.ensure_gone()))
         .unwrap();
 }
 
@@ -111,7 +111,7 @@ fn component_crash_is_reported_immediately() {
     let message = *panic.unwrap_err().downcast::<String>().unwrap();
     assert!(message.contains("kube-scheduler ended by itself with signal 9"), "{message}");
     assert!(message.contains("its last lines:\n"), "{message}");
-    assert!(began.elapsed() < SOON, "only after {:?}", began.elapsed());
+    assert!(began.elapsed() < SOON, "the crash was reported only after {:?}", began.elapsed());
 }
 
 #[test]
@@ -171,7 +171,7 @@ impl ClusterResources {
             let state = state.rsplit_once(')').map(|(_, rest)| rest.trim_start().chars().next());
             ensure!(matches!(state, None | Some(Some('Z'))), "the process {process} still runs");
         }
-        ensure!(!self.folder.exists(), "{} is still there", self.folder.display());
+        ensure!(!self.folder.exists(), "{} still exists", self.folder.display());
         ensure!(!instance::owned_octets().contains(&self.octet), "127.{}.0.1 is still owned", self.octet);
         Ok(())
     }
@@ -192,7 +192,7 @@ fn a_component_is_stopped_and_started_again() {
             ensure!(control_plane.process_id(component).is_none());
             let (stopped, began) = (began.elapsed(), Instant::now());
             control_plane.start_component(component).await?;
-            control_plane.process_id(component).context("it does not run")?;
+            control_plane.process_id(component).context("the component is not running")?;
             println!("{component}: stopped in {stopped:.1?}, ready {:.1?} later", began.elapsed());
             let twice = control_plane.start_component(component).await;
             ensure!(twice.is_err(), "{component} was started twice");

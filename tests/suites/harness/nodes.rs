@@ -40,9 +40,9 @@ fn two_hundred_pods_become_ready() {
         println!("200 pods available after {:.1} s", began.elapsed().as_secs_f64());
         let began = Instant::now();
         web.scale(0).await?;
-        ns.eventually("no pods", Duration::from_mins(2), async || {
+        ns.eventually("all pods are deleted", Duration::from_mins(2), async || {
             let left = web.pods().await?.len();
-            ensure!(left == 0, "{left} are left");
+            ensure!(left == 0, "{left} pods remain");
             Ok(())
         })
         .await?;
@@ -60,12 +60,12 @@ fn pods_stop_serving_when_node_is_deleted() {
         let pod = web.only_pod().await?;
         let address = ns.cluster().resolve(&pod.address, 8090)?;
         Api::<Node>::all(ns.client()).delete(&nodes[0], &DeleteParams::default()).await?;
-        ns.eventually("the pod to serve no more", SOON, async || {
-            ensure!(belay_e2e::plain_http::get(address, "/").await.is_err(), "it serves");
+        ns.eventually("the pod stops serving", SOON, async || {
+            ensure!(belay_e2e::plain_http::get(address, "/").await.is_err(), "the pod still serves");
             Ok(())
         })
         .await?;
-        ensure!(ns.api::<Pod>().get_opt(&pod.name).await?.is_some(), "only the garbage collector removes the object");
+        ensure!(ns.api::<Pod>().get_opt(&pod.name).await?.is_some(), "the Pod was removed before garbage collection");
         Ok(())
     });
 }
@@ -92,7 +92,7 @@ fn pods_and_nodes_survive_api_server_restart() {
         other.available(SOON).await?;
         delete_and_await_replacement(ns, &web).await?;
         let served = load.stop().await;
-        ensure!(served.failed() == 0, "pods serve without an API server: {served}");
+        ensure!(served.failed() == 0, "pods should keep serving without an API server: {served}");
         ensure!(control_plane.problems().all().is_empty(), "{:?}", control_plane.problems().all());
         Ok(())
     });
@@ -103,9 +103,9 @@ async fn delete_and_await_replacement(ns: &Namespace, web: &Workload) -> anyhow:
         anyhow::bail!("no pods");
     };
     ns.api::<Pod>().delete(&victim.name, &DeleteParams::default()).await?;
-    ns.eventually("the pod to be replaced", SOON, async || {
+    ns.eventually("the deleted pod is gone", SOON, async || {
         let pods = web.pods().await?;
-        ensure!(pods.iter().all(|pod| pod.uid != victim.uid), "it is still there");
+        ensure!(pods.iter().all(|pod| pod.uid != victim.uid), "the pod still exists");
         Ok(())
     })
     .await?;

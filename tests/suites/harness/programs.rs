@@ -36,9 +36,9 @@ async fn status_of(ns: &Namespace, name: &str) -> anyhow::Result<(String, Contai
 }
 
 async fn wait_for_phase(ns: &Namespace, name: &str, wanted: &str) -> anyhow::Result<ContainerStatus> {
-    ns.eventually(&format!("pod {name} to be {wanted}"), SOON, async || {
+    ns.eventually(&format!("pod {name} is {wanted}"), SOON, async || {
         let (phase, container) = status_of(ns, name).await?;
-        ensure!(phase == wanted, "it is {phase}: {:?}", container.state);
+        ensure!(phase == wanted, "the pod is {phase}: {:?}", container.state);
         Ok(container)
     })
     .await
@@ -50,9 +50,9 @@ pub(crate) async fn run_a_sleeper(ns: &Namespace) -> anyhow::Result<String> {
     let spec =
         json!({ "containers": [{ "name": "c", "image": "x/shell:1", "args": ["-c", "echo $$$$; exec sleep 300"] }] });
     create_pod(ns, "sleeper", spec).await?;
-    ns.eventually("the program to write", SOON, async || {
+    ns.eventually("the program logs its process ID", SOON, async || {
         let log = ns.cluster().pod_log(ns.name(), "sleeper")?;
-        ensure!(!log.is_empty(), "nothing so far");
+        ensure!(!log.is_empty(), "the log is empty");
         Ok(log)
     })
     .await
@@ -108,7 +108,7 @@ fn kubectl_shows_and_follows_a_programs_log() {
         let script = "echo one; echo two; while [ ! -e go ]; do sleep 0.05; done; echo three";
         let container = json!({ "name": "c", "image": "shell", "args": ["-c", script] });
         create_pod(ns, "writer", json!({ "restartPolicy": "Never", "containers": [container] })).await?;
-        ns.eventually("two lines", SOON, async || {
+        ns.eventually("kubectl logs shows the first two lines", SOON, async || {
             let shown = ns.kubectl(["logs", "writer"]).ok().await?;
             ensure!(shown == "one\ntwo\n", "{shown}");
             Ok(())
@@ -204,18 +204,18 @@ fn program_follows_readiness_probe_and_restarts_when_killed() {
             ensure!(container.ready == ready, "Ready: {}, {:?}", container.ready, container.state);
             anyhow::Ok(())
         };
-        ns.eventually("etcd to be Ready", SOON, async || is(true, 0).await).await?;
-        ensure!(began.elapsed() < Duration::from_secs(4), "the first success takes a period: {:?}", began.elapsed());
+        ns.eventually("etcd is Ready", SOON, async || is(true, 0).await).await?;
+        ensure!(began.elapsed() < Duration::from_secs(4), "readiness took a full probe period: {:?}", began.elapsed());
 
         let log = ns.cluster().pod_log(ns.name(), "etcd")?;
         let process = log.lines().find_map(|line| line.strip_prefix("pid ")).context("no process id")?.to_owned();
         signal("STOP", &process)?;
-        ns.eventually("the stopped etcd to be unready", SOON, async || is(false, 0).await).await?;
+        ns.eventually("the stopped etcd is not Ready", SOON, async || is(false, 0).await).await?;
         signal("CONT", &process)?;
-        ns.eventually("the resumed etcd to be Ready again", SOON, async || is(true, 0).await).await?;
+        ns.eventually("the resumed etcd is Ready again", SOON, async || is(true, 0).await).await?;
 
         ns.cluster().kill_pod(ns.name(), "etcd")?;
-        ns.eventually("etcd to be restarted and Ready", SOON, async || is(true, 1).await).await?;
+        ns.eventually("etcd has restarted and is Ready", SOON, async || is(true, 1).await).await?;
         let (_, container) = status_of(ns, "etcd").await?;
         let last = container.last_state.and_then(|last| last.terminated).context("no last state")?;
         ensure!(last.exit_code == 137, "{last:?}");
@@ -239,9 +239,9 @@ fn failed_liveness_probe_sends_sigterm_and_restarts() {
         let container = json!({ "name": "c", "image": "shell", "args": ["-c", script], "livenessProbe": probe });
         create_pod(ns, "dead", json!({ "containers": [container] })).await?;
         let container = ns
-            .eventually("a restart", SOON, async || {
+            .eventually("the container has restarted", SOON, async || {
                 let (_, container) = status_of(ns, "dead").await?;
-                ensure!(container.restart_count > 0, "none so far");
+                ensure!(container.restart_count > 0, "no restart yet");
                 Ok(container)
             })
             .await?;
@@ -263,15 +263,15 @@ fn program_gets_sigterm_and_is_killed_after_grace_period() {
         ] {
             let container = json!({ "name": "c", "image": "shell", "args": ["-c", script] });
             create_pod(ns, name, json!({ "terminationGracePeriodSeconds": 3, "containers": [container] })).await?;
-            ns.eventually("the program to be up", SOON, async || {
-                ensure!(ns.cluster().pod_log(ns.name(), name)?.contains("up"), "it is not");
+            ns.eventually("the program has started", SOON, async || {
+                ensure!(ns.cluster().pod_log(ns.name(), name)?.contains("up"), "the program has logged nothing yet");
                 Ok(())
             })
             .await?;
             let began = Instant::now();
             ns.api::<Pod>().delete(name, &DeleteParams::default()).await?;
-            ns.eventually("the pod to be gone", SOON, async || {
-                ensure!(ns.api::<Pod>().get_opt(name).await?.is_none(), "it is there");
+            ns.eventually("the pod is deleted", SOON, async || {
+                ensure!(ns.api::<Pod>().get_opt(name).await?.is_none(), "the pod still exists");
                 Ok(())
             })
             .await?;
@@ -296,10 +296,10 @@ fn pod_waits_for_config_map_and_sees_updates() {
                              "volumeMounts": [{ "name": "settings", "mountPath": "/etc/settings" }] }],
         });
         create_pod(ns, "follower", spec).await?;
-        ns.eventually("the pod to report the missing ConfigMap", SOON, async || {
+        ns.eventually("the pod reports the missing ConfigMap", SOON, async || {
             let (phase, container) = status_of(ns, "follower").await?;
-            ensure!(phase == "Pending", "it is {phase}");
-            let waiting = container.state.and_then(|state| state.waiting).context("it does not wait")?;
+            ensure!(phase == "Pending", "the pod is {phase}");
+            let waiting = container.state.and_then(|state| state.waiting).context("the container is not waiting")?;
             let message = waiting.message.unwrap_or_default();
             ensure!(message.contains("ConfigMap settings does not exist"), "{message}");
             Ok(())
@@ -308,13 +308,13 @@ fn pod_waits_for_config_map_and_sees_updates() {
         ns.apply("{apiVersion: v1, kind: ConfigMap, metadata: {name: settings}, data: {value: first}}").await?;
         let reads = async |value: &str| {
             let log = ns.cluster().pod_log(ns.name(), "follower")?;
-            ensure!(log.contains(value), "{} bytes without {value}", log.len());
+            ensure!(log.contains(value), "the log ({} bytes) does not contain {value}", log.len());
             anyhow::Ok(())
         };
-        ns.eventually("the first value", SOON, async || reads("first").await).await?;
+        ns.eventually("the pod reads the first value", SOON, async || reads("first").await).await?;
         let patch = Patch::Merge(json!({ "data": { "value": "second" } }));
         ns.api::<ConfigMap>().patch("settings", &PatchParams::default(), &patch).await?;
-        ns.eventually("the second value", SOON, async || reads("second").await).await?;
+        ns.eventually("the pod reads the second value", SOON, async || reads("second").await).await?;
         Ok(())
     });
 }

@@ -54,9 +54,9 @@ fn deleting_the_only_pod_is_counted_as_failures() {
 
         let victim = web.only_pod().await?;
         ns.api::<Pod>().delete(&victim.name, &DeleteParams::default()).await?;
-        ns.eventually("failures", SOON, async || {
+        ns.eventually("requests start to fail", SOON, async || {
             let failed = load.so_far().failed();
-            ensure!(failed > 0, "none so far");
+            ensure!(failed > 0, "no request has failed yet");
             Ok(())
         })
         .await?;
@@ -66,7 +66,7 @@ fn deleting_the_only_pod_is_counted_as_failures() {
         ensure!(served.no_endpoint > 0, "expected requests without an endpoint: {served}");
         ensure!(served.longest_gap >= outage, "the gap is shorter than the pod's startup: {served}");
         ensure!(served.longest_gap < outage + Duration::from_secs(3), "the gap is too long: {served}");
-        let (first, last) = served.first_failure.zip(served.last_failure).context("no time of a failure")?;
+        let (first, last) = served.first_failure.zip(served.last_failure).context("no failure time was recorded")?;
         ensure!(last > first, "{served}");
         Ok(())
     });
@@ -85,7 +85,7 @@ fn a_rolling_update_with_a_pre_stop_sleep_loses_no_request() {
         web.available(SOON).await?;
         load.wait_for_successes(50, SOON).await?;
         let after = web.only_pod().await?;
-        ensure!(before.uid != after.uid, "the same pod");
+        ensure!(before.uid != after.uid, "the rollout did not replace the pod");
         ensure!(web.replica_sets().await?.len() == 2);
         let served = load.stop().await;
         ensure!(served.failed() == 0, "{served}");
@@ -104,22 +104,22 @@ fn pod_serves_during_pre_stop_and_exits_within_grace_period() {
         let asked = std::time::Instant::now();
         pods.delete(&victim.name, &DeleteParams::default()).await?;
         let address = ns.cluster().resolve(&victim.address, 8090)?;
-        ns.throughout("the pod serves while it sleeps", Duration::from_millis(1500), async || {
+        ns.throughout("the pod serves during its preStop sleep", Duration::from_millis(1500), async || {
             let (status, body) = belay_e2e::plain_http::get(address, "/").await?;
             ensure!(status.is_success() && body.starts_with(victim.name.as_bytes()), "{status} {body:?}");
             Ok(())
         })
         .await?;
-        ns.eventually("the pod's object to be gone", SOON, async || {
+        ns.eventually("the Pod object is deleted", SOON, async || {
             let found = pods.get_opt(&victim.name).await?;
-            ensure!(found.is_none(), "it is still there");
+            ensure!(found.is_none(), "the pod still exists");
             Ok(())
         })
         .await?;
         let took = asked.elapsed();
-        ensure!(took >= Duration::from_secs(2), "gone after {took:?}, before preStop was over");
-        ensure!(took < Duration::from_secs(10), "gone only after {took:?}");
-        ensure!(belay_e2e::plain_http::get(address, "/").await.is_err(), "it still serves");
+        ensure!(took >= Duration::from_secs(2), "the pod was removed after {took:?}, before preStop finished");
+        ensure!(took < Duration::from_secs(10), "the pod was removed only after {took:?}");
+        ensure!(belay_e2e::plain_http::get(address, "/").await.is_err(), "the deleted pod still serves");
         Ok(())
     });
 }
@@ -138,7 +138,7 @@ fn ready_condition_is_restored_after_external_change() {
         let pods = ns.api::<Pod>();
         let written = pods.patch_status(&pod.name, &PatchParams::default(), &unready).await?;
         ensure!(!PodInfo::from(written).ready, "the pod is still Ready after the patch");
-        ns.eventually("the pod to be Ready again", SOON, async || web.only_pod().await).await?;
+        ns.eventually("the pod is Ready again", SOON, async || web.only_pod().await).await?;
         Ok(())
     });
 }
@@ -152,7 +152,7 @@ fn a_killed_pod_stops_serving_and_is_restarted_in_place() {
         let pod = web.only_pod().await?;
         ns.cluster().kill_pod(ns.name(), &pod.name)?;
         let restarted = ns
-            .eventually("the same pod to be Ready again", SOON, async || {
+            .eventually("the pod has restarted and is Ready again", SOON, async || {
                 let again = web.only_pod().await?;
                 let status = again.pod.status.clone().context("no status")?;
                 let containers = status.container_statuses.unwrap_or_default();
@@ -162,7 +162,7 @@ fn a_killed_pod_stops_serving_and_is_restarted_in_place() {
             })
             .await?;
         let (again, container) = restarted;
-        ensure!(again.uid == pod.uid, "another pod");
+        ensure!(again.uid == pod.uid, "the pod was replaced instead of restarted in place");
         let last = container.last_state.and_then(|last| last.terminated).context("no last state")?;
         ensure!(last.exit_code == 137, "{last:?}");
         Ok(())

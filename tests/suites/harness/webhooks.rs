@@ -61,7 +61,7 @@ fn a_webhook_behind_a_service_is_called_by_the_api_server() {
         let object = configuration(ns, &hook.server.client_config)?;
         configurations.create(&PostParams::default(), &object).await?;
         let refusal = ns
-            .eventually("a creation to be refused by the webhook", SOON, async || match create_config_map(ns).await {
+            .eventually("the webhook denies a creation", SOON, async || match create_config_map(ns).await {
                 Err(kube::Error::Api(status)) => Ok(status),
                 other => anyhow::bail!("{other:?}"),
             })
@@ -85,7 +85,7 @@ fn webhook_without_endpoints_follows_failure_policy() {
         let mut object = configuration(ns, &client_config)?;
         configurations.create(&PostParams::default(), &object).await?;
         let error = ns
-            .eventually("a creation to fail", SOON, async || match create_config_map(ns).await {
+            .eventually("creating a ConfigMap fails", SOON, async || match create_config_map(ns).await {
                 Err(kube::Error::Api(status)) => Ok(status),
                 other => anyhow::bail!("{other:?}"),
             })
@@ -96,7 +96,7 @@ fn webhook_without_endpoints_follows_failure_policy() {
         let hook = object.webhooks.as_mut().and_then(|hooks| hooks.first_mut()).context("no webhook")?;
         hook.failure_policy = Some("Ignore".into());
         configurations.create(&PostParams::default(), &object).await?;
-        ns.eventually("a creation to pass", SOON, async || Ok(create_config_map(ns).await.map(drop)?)).await?;
+        ns.eventually("a ConfigMap is created", SOON, async || Ok(create_config_map(ns).await.map(drop)?)).await?;
         configurations.delete(ns.name(), &DeleteParams::default()).await?;
         Ok(())
     });

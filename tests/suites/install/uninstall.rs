@@ -60,7 +60,7 @@ fn failed_pod_cleanup_stops_belay_and_rollback_restores_it() {
         deny_updates(ns, ("", "pods"), || ns.kubectl(["annotate", "pod/worker", "a=b", "--dry-run=server"])).await?;
         ensure_uninstall_fails(ns, "Belay is stopped and no longer denies evictions").await?;
         belay_is_stopped(ns).await?;
-        ensure!(evict(ns, "worker").await?.is_none(), "it is held");
+        ensure!(evict(ns, "worker").await?.is_none(), "the eviction was denied although Belay is stopped");
 
         ns.kubectl(["delete", "validatingadmissionpolicybinding/tickets"]).ok().await?;
         ns.cluster().helm(["rollback", "belay", "2", SYSTEM, "--force-conflicts"]).ok().await?;

@@ -27,7 +27,7 @@ fn karpenter_treats_node_with_minimum_costs_as_empty() {
         }
         scene.pool.consolidate(Consolidation::WhenEmpty, IMMEDIATELY).await?;
         let decisions = ns
-            .eventually("a disruption decision from Karpenter", PATIENCE, async || {
+            .eventually("Karpenter makes a disruption decision", PATIENCE, async || {
                 let decisions = karpenter.decisions()?;
                 ensure!(!decisions.is_empty(), "no decisions yet");
                 Ok(decisions)
@@ -48,7 +48,7 @@ fn belay_costs_let_karpenter_remove_only_truly_empty_nodes() {
         let (with, without) = tokio::try_join!(Scene::create(ns, NODES), Scene::create(&plain, NODES))?;
         cluster.install_belay(costs_enabled(ns, NEVER)).await?;
         let order = ns
-            .eventually("the pods of one pool to have Belay's deletion costs", PATIENCE, async || {
+            .eventually("the pods of one pool have Belay's deletion costs", PATIENCE, async || {
                 ensure!(with.pods().await?.iter().all(has_belay_cost), "some pods lack Belay's deletion cost");
                 ensure_ranked_except(&with.pods().await?, &[])
             })
@@ -81,7 +81,7 @@ fn belay_costs_let_karpenter_remove_only_truly_empty_nodes() {
         let (ours, others): (Vec<_>, Vec<_>) =
             decisions.into_iter().partition(|decision| decision.nodes.iter().any(|node| order.contains(node)));
         ensure!(ours == [empty(&order[..1])], "with Belay: {ours:?}");
-        ensure!(evicted.with == 0, "with Belay: {} pods", evicted.with);
+        ensure!(evicted.with == 0, "Karpenter evicted {} pods in the pool with Belay's costs", evicted.with);
         // Control: without Belay, Karpenter must evict pods to remove a node.
         let taken: usize = others.iter().map(|decision| decision.nodes.len()).sum();
         ensure!(taken == 1 && evicted.without > 0, "without Belay: {others:?}, {} pods", evicted.without);
@@ -98,7 +98,7 @@ async fn wait_for_two_evaluations(ns: &Namespace, karpenter: &Karpenter, policy:
     let looks = "karpenter_voluntary_disruption_decision_evaluation_duration_seconds_count";
     let before = karpenter.metric_sum(looks, reason).await?;
     if policy == Consolidation::WhenEmptyOrUnderutilized {
-        ns.eventually("Karpenter to report eligible nodes", PATIENCE, async || {
+        ns.eventually("Karpenter reports all nodes as eligible", PATIENCE, async || {
             let eligible = "karpenter_voluntary_disruption_eligible_nodes";
             let nodes = karpenter.metric_sum(eligible, "reason=\"underutilized\"").await?;
             ensure!(nodes as usize == 2 * NODES, "{nodes} nodes are eligible");
@@ -106,7 +106,7 @@ async fn wait_for_two_evaluations(ns: &Namespace, karpenter: &Karpenter, policy:
         })
         .await?;
     }
-    ns.eventually("two evaluations by Karpenter", PATIENCE, async || {
+    ns.eventually("Karpenter completes two evaluations", PATIENCE, async || {
         let made = karpenter.metric_sum(looks, reason).await? - before;
         ensure!(made >= 2.0, "{made} evaluations so far");
         Ok(())

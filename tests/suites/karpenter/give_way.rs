@@ -23,7 +23,7 @@ pub(crate) async fn belay_pauses_for_karpenter(
     let ns = scene.ns;
     let karpenter = Karpenter::start(ns.cluster(), &[GATE]).await?;
     let left_alone = ns
-        .eventually("Belay to pause for nodes", PATIENCE, async || {
+        .eventually("Belay pauses for at least one node", PATIENCE, async || {
             let told = nodes_with_event(scene, "DeletionCostStoodDown").await?;
             let standing = paused_nodes(belay).await?;
             ensure!(standing > 0 && told.len() == standing, "paused for {standing} nodes, with Events for {told:?}");
@@ -32,7 +32,7 @@ pub(crate) async fn belay_pauses_for_karpenter(
         .await?;
     // After a conflict, Karpenter retries a pod a minute later, so some pods may not have its value yet.
     let foreign = ns
-        .eventually("Belay to have given up all pods", PATIENCE, async || {
+        .eventually("Belay stops managing the cost of every pod", PATIENCE, async || {
             let pods = scene.pods().await?;
             let kept = pods.iter().filter(|pod| record(pod).is_some()).count();
             ensure!(kept == 0, "{kept} pods have a record of Belay's value");
@@ -48,9 +48,9 @@ pub(crate) async fn belay_pauses_for_karpenter(
     let writes = ns.pod_writes()?.split_off(before);
     ensure!(writes.is_empty(), "while paused, Belay wrote {writes:?}");
     let fresh = ns.pod_info(&fresh.name).await?;
-    ensure!(!has_belay_cost(&fresh), "while paused, Belay gave {} the value {:?}", fresh.name, cost(&fresh));
+    ensure!(!has_belay_cost(&fresh), "while paused, Belay gave {} the cost {:?}", fresh.name, cost(&fresh));
     karpenter.stop().await;
-    ns.eventually("Belay to resume", PATIENCE + period, async || {
+    ns.eventually("Belay resumes", PATIENCE + period, async || {
         let standing = paused_nodes(belay).await?;
         ensure!(standing == 0, "still paused for {standing} nodes");
         let told = nodes_with_event(scene, "DeletionCostResumed").await?;
@@ -61,7 +61,7 @@ pub(crate) async fn belay_pauses_for_karpenter(
     // Pods with Karpenter's leftover values would be deleted before those with Belay's. Belay does not remove these
     // values, so remove them as a user would.
     scene.clear().await?;
-    ns.eventually("all pods to have Belay's deletion costs", PATIENCE, async || {
+    ns.eventually("all pods have Belay's deletion costs", PATIENCE, async || {
         let pods = scene.pods().await?;
         ensure!(pods.iter().all(has_belay_cost), "some pods lack Belay's deletion cost");
         ensure_ranked_except(&pods, &[])
@@ -89,7 +89,7 @@ async fn replaced(scene: &Scene<'_>, nodes: &BTreeSet<String>) -> anyhow::Result
     scene.ns.api::<Pod>().delete(&gone.name, &DeleteParams::default()).await?;
     scene
         .ns
-        .eventually("a replacement for the deleted pod", PATIENCE, async || {
+        .eventually("the deleted pod has a Ready replacement", PATIENCE, async || {
             let now = scene.pods().await?;
             let fresh = now.into_iter().find(|pod| before.iter().all(|known| known.uid != pod.uid));
             let fresh = fresh.context("no new pod yet")?;

@@ -62,7 +62,7 @@ impl<'a> Plugin<'a> {
     async fn plan(&self, at: Timestamp, more: &[&str]) -> anyhow::Result<Value> {
         let at = at.to_string();
         let exit = self.run(&[&["plan", "--output", "json", "--at", &at], more].concat()).await?;
-        let mut plan: Value = serde_json::from_str(&exit.stdout()).with_context(|| format!("no JSON: {exit}"))?;
+        let mut plan: Value = serde_json::from_str(&exit.stdout()).with_context(|| format!("not JSON: {exit}"))?;
         Ok(plan["status"].take())
     }
 
@@ -75,7 +75,7 @@ fn string_set(list: &Value) -> BTreeSet<String> {
     list.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
-/// Lets [`READER`] get and list these.
+/// Grants [`READER`] permission to get and list exactly these resources, replacing any earlier grant.
 async fn allow(cluster: &Cluster, groups: &[(&str, &[&str])]) -> anyhow::Result<()> {
     let rules = groups
         .iter()
@@ -127,7 +127,8 @@ fn deleting_planned_nodes_reschedules_pods_without_new_nodes() {
         let karpenter = Karpenter::start(&cluster, &[]).await?;
         karpenter.create_metrics_pod(&cluster).await?;
         let scene = Scene::create(ns, NODES).await?;
-        // Keep Karpenter from consolidating: the budget allows disruptions only on future days. Plan for one of those.
+        // Keep Karpenter from consolidating: the NodePool disruption budget allows disruptions only on future days. The
+        // test requests a plan for one of those days.
         scene.pool.block_disruption_temporarily().await?;
         let half = NODES * PODS_PER_NODE / 4;
         scene.scale_down([half, half]).await?;
@@ -138,7 +139,7 @@ fn deleting_planned_nodes_reschedules_pods_without_new_nodes() {
         let now = clock::now();
         let later = now + SignedDuration::from_hours(24 * 7);
         let plan = ns
-            .eventually("a plan for half of the nodes", PATIENCE, async || {
+            .eventually("the plan removes half of the nodes", PATIENCE, async || {
                 let plan = plugin.plan(later, &as_reader).await?;
                 let nodes = string_set(&plan["command"]["nodes"]);
                 ensure!(nodes.len() == NODES / 2, "{plan:#}");
@@ -160,7 +161,7 @@ fn deleting_planned_nodes_reschedules_pods_without_new_nodes() {
         plugin.run(&["snapshot", "--anonymise", "--file", &other, "--as", READER]).await?;
         let text = std::fs::read_to_string(&other)?;
         let node = plan["command"]["nodes"][0].as_str().unwrap_or_default();
-        ensure!(!text.contains(node) && !text.contains(ns.name()), "names of the cluster are left in {other}");
+        ensure!(!text.contains(node) && !text.contains(ns.name()), "node or namespace names remain in {other}");
         ensure!(
             text.contains(r#""karpenterMetrics":{"failures":{"timeouts":0"#),
             "Karpenter's metrics are not in {other}"
@@ -174,7 +175,7 @@ fn deleting_planned_nodes_reschedules_pods_without_new_nodes() {
         same_from_dumps(&plugin, later, &plan).await?;
 
         allow(&cluster, &READ[1..]).await?;
-        ns.eventually("the plan to report the unreadable kinds", PATIENCE, async || {
+        ns.eventually("the plan reports the unreadable kinds", PATIENCE, async || {
             let less = plugin.plan(later, &as_reader).await?;
             ensure!(
                 unread(&less) == ["KarpenterMetrics", "ConfigMap"] && less["command"] == plan["command"],

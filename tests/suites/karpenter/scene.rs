@@ -30,7 +30,7 @@ pub(crate) struct Scene<'a> {
 
 /// Starts a dedicated cluster for one test.
 pub(crate) fn cluster() -> Cluster {
-    Cluster::start(Options::default()).expect("a cluster")
+    Cluster::start(Options::default()).expect("cannot start the cluster")
 }
 
 impl<'a> Scene<'a> {
@@ -58,7 +58,7 @@ impl<'a> Scene<'a> {
         }
         let names = self.pool.wait_until_initialized(nodes, PATIENCE).await?;
         self.ns
-            .eventually("full nodes", PATIENCE, async || {
+            .eventually("every node is full of Ready pods", PATIENCE, async || {
                 let pods = self.pods().await?;
                 ensure!(pods.len() == nodes * PODS_PER_NODE, "there are {} pods", pods.len());
                 for node in &names {

@@ -36,7 +36,7 @@ fn karpenter_node_termination_causes_no_downtime() {
         ns.kubectl(["delete", "nodeclaim", claim, "--wait=false"]).ok().await?;
         ns.eventually("Karpenter's node is gone", PATIENCE, async || {
             let nodes = pool.nodes().await?;
-            ensure!(nodes.iter().all(|left| left.metadata.name.as_deref() != Some(&*node)), "it is there");
+            ensure!(nodes.iter().all(|left| left.metadata.name.as_deref() != Some(&*node)), "the node still exists");
             Ok(())
         })
         .await?;

@@ -54,7 +54,7 @@ pub(crate) fn ensure_ranked_except(pods: &[PodInfo], protected: &[&String]) -> a
         }
     }
     let values: BTreeSet<i32> = nodes.iter().map(|(value, _)| *value).collect();
-    ensure!(values.len() == nodes.len(), "two nodes share a value: {nodes:?}");
+    ensure!(values.len() == nodes.len(), "two nodes share a deletion cost: {nodes:?}");
     nodes.sort();
     Ok(nodes.into_iter().map(|(_, node)| node).collect())
 }

@@ -44,7 +44,7 @@ fn belay_writes_only_changed_node_and_pauses_for_karpenter() {
             let others = if row.who == KARPENTER { index * PODS_PER_NODE } else { 0 };
             ensure!(
                 row.of_the_node == PODS_PER_NODE && row.of_others == others,
-                "{row:?}, expected {others} of others"
+                "{row:?}, expected {others} writes to pods on other nodes"
             );
         }
         rows.push(karpenter_and_a_new_node(&scene).await?);
@@ -107,11 +107,11 @@ async fn belay_ranks(scene: &Scene<'_>, belay: &Belay, protected: &[&String]) ->
         let pods = scene.pods().await?;
         ensure!(
             pods.iter().all(|pod| has_belay_cost(pod) || protected.contains(&&pod.node)),
-            "some values are not Belay's"
+            "some pods lack Belay's deletion cost"
         );
         ensure_ranked_except(&pods, protected)
     };
-    scene.ns.eventually("Belay to have ranked the nodes", PATIENCE, ranked).await?;
+    scene.ns.eventually("Belay has ranked the nodes", PATIENCE, ranked).await?;
     wait_for_passes(scene, belay, 2).await?;
     ranked().await
 }
@@ -119,12 +119,12 @@ async fn belay_ranks(scene: &Scene<'_>, belay: &Belay, protected: &[&String]) ->
 /// Waits until Belay has completed `count` more ranking passes.
 pub(crate) async fn wait_for_passes(scene: &Scene<'_>, belay: &Belay, count: u64) -> anyhow::Result<()> {
     let before = counted(belay, "belay_deletion_cost_passes_total", "").await?;
-    let what = format!("Belay to make {count} passes");
+    let what = format!("Belay completes {count} ranking passes");
     scene
         .ns
         .eventually(&what, PATIENCE, async || {
             let made = counted(belay, "belay_deletion_cost_passes_total", "").await?.saturating_sub(before);
-            ensure!(made >= count, "it has made {made}");
+            ensure!(made >= count, "only {made} passes so far");
             Ok(())
         })
         .await
@@ -164,7 +164,7 @@ async fn karpenter_ranks(scene: &Scene<'_>, protected: &[&String]) -> anyhow::Re
     let karpenter = Karpenter::start(scene.ns.cluster(), &[GATE]).await?;
     let ranked = scene
         .ns
-        .eventually("Karpenter to have ranked its nodes", PATIENCE, async || {
+        .eventually("Karpenter has ranked its nodes", PATIENCE, async || {
             ensure_ranked_except(&scene.pods().await?, protected)
         })
         .await?;

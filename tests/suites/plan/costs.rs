@@ -34,12 +34,12 @@ fn scale_down_empties_planned_node_even_if_fuller() {
         let mut values = advise();
         values["deletionCost"] = json!({"enabled": true, "settlePeriod": "1s"});
         let belay = ns.cluster().install_belay(values).await?;
-        ns.eventually("the pods of the plan's node cost least", SOON, async || {
+        ns.eventually("the pods on the node that the plan removes have the lowest costs", SOON, async || {
             ensure!(published(ns).await?["command"]["nodes"] == json!([dear]));
             let (first, last) = (costs(ns, &dear).await?, costs(ns, &cheap).await?);
             ensure!(
                 first.len() == 8 && last.len() == 1 && first.iter().max() < last.iter().min(),
-                "{first:?} and {last:?}"
+                "costs on the expensive node: {first:?}, on the cheap node: {last:?}"
             );
             Ok(())
         })
@@ -48,7 +48,7 @@ fn scale_down_empties_planned_node_even_if_fuller() {
         ensure!(explained.contains("the consolidation plan would remove the node"), "{explained}");
 
         ns.kubectl(["scale", "deployment/web", "--replicas=1"]).ok().await?;
-        ns.eventually("the plan's node is empty", SOON, async || {
+        ns.eventually("the node that the plan removes is empty", SOON, async || {
             ensure!(costs(ns, &dear).await?.is_empty() && costs(ns, &cheap).await?.len() == 1);
             Ok(())
         })

@@ -37,7 +37,8 @@ pub(crate) async fn published(ns: &Namespace) -> anyhow::Result<Value> {
     Ok(status)
 }
 
-/// Waits until the published plan is exhaustive, satisfies the predicate, and matches the output of `belay plan`.
+/// Waits until the published plan comes from a completed search, satisfies `predicate`, and matches the output of
+/// `belay plan`.
 pub(crate) async fn wait_for_matching_plan(
     ns: &Namespace,
     belay: &Belay,

@@ -49,7 +49,7 @@ fn request_starts_handover_and_reports_progress() {
         let (_, later) = report(&second, RESPONDER)?;
         ensure!(later["message"].as_str().is_some_and(|message| message.contains("replacement pod web-")), "{later}");
         let apart = time(&later["heartbeatTime"])?.duration_since(time(&reported["heartbeatTime"])?);
-        ensure!(apart.as_secs() >= 20, "reports {apart:#} apart");
+        ensure!(apart.as_secs() >= 20, "the reports are only {apart:#} apart");
 
         let done = |eviction: &Value| has_condition(eviction, "TargetEvicted", "PodDeleted");
         let last = eviction(ns, player, &victim, "has succeeded", done).await?;
@@ -58,7 +58,7 @@ fn request_starts_handover_and_reports_progress() {
         ensure!(state == "Completed" && reported["completionTime"].is_string(), "{state}: {reported}");
         ensure!(message.starts_with("HandedOver: replacement pod web-"), "{message}");
         let answered = eviction_status_codes(ns)?;
-        ensure!(answered.iter().all(|code| *code == 201), "the last responder's calls were answered {answered:?}");
+        ensure!(answered.iter().all(|code| *code == 201), "the eviction API returned {answered:?}");
 
         let hold = hold_in_phase(ns, &victim, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
@@ -85,10 +85,10 @@ fn request_with_scale_completes_when_surge_pod_is_ready() {
         let message = reported["message"].as_str().unwrap_or_default();
         ensure!(state == "Completed" && message.starts_with("HandedOver: "), "{state}: {reported}");
         let answered = eviction_status_codes(ns)?;
-        ensure!(answered.iter().all(|code| *code == 201), "the last responder's calls were answered {answered:?}");
-        ns.eventually("the replicas are as before", SOON, async || {
+        ensure!(answered.iter().all(|code| *code == 201), "the eviction API returned {answered:?}");
+        ns.eventually("the replica count is restored", SOON, async || {
             let deployment = web.deployment().await?;
-            ensure!(deployment.spec.replicas == Some(1), "there are {:?}", deployment.spec.replicas);
+            ensure!(deployment.spec.replicas == Some(1), "spec.replicas is {:?}", deployment.spec.replicas);
             ensure!(web.only_pod().await?.uid != victim.uid);
             Ok(())
         })
@@ -116,10 +116,10 @@ fn request_for_busy_pod_completes_when_job_ends() {
         set_activity(ns, "worker", "nothing").await?;
         let done = |eviction: &Value| has_condition(eviction, "TargetEvicted", "PodDeleted");
         let last =
-            eviction(ns, player, &pod, "has succeeded", done).await.with_context(|| format!("{DOING} nothing"))?;
+            eviction(ns, player, &pod, "has succeeded", done).await.with_context(|| format!("after {DOING}=nothing"))?;
         ensure!(report(&last, RESPONDER)?.0 == "Completed" && report(&last, IMPERATIVE)?.0 == "Completed", "{last}");
         let answered = eviction_status_codes(ns)?;
-        ensure!(answered == [201], "the last responder's calls were answered {answered:?}");
+        ensure!(answered == [201], "the eviction API returned {answered:?}");
         Ok(())
     });
 }

@@ -79,7 +79,7 @@ fn pod_older_than_policy_is_held_by_webhook() {
         player.request(&victim, REQUESTER).await?;
         eviction(ns, player, &victim, "has succeeded", is_done).await?;
         let answered = eviction_status_codes(ns)?;
-        ensure!(answered.first() == Some(&429), "the last responder's calls were answered {answered:?}");
+        ensure!(answered.first() == Some(&429), "the eviction API returned {answered:?}");
         let hold = hold_in_phase(ns, &victim, "Completed").await?;
         ensure!(hold["spec"]["trigger"] == "Eviction" && hold["status"]["outcome"] == "HandedOver", "{hold}");
         Ok(())

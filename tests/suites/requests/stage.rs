@@ -1,4 +1,5 @@
-//! Helpers for a cluster that serves `lifecycle.k8s.io`, and for pods that list Belay as a responder.
+//! Helpers for a cluster that serves `lifecycle.k8s.io`, and for pods that list Belay as a responder. A responder is a
+//! controller in a pod's `spec.evictionResponders`; the responders handle the pod's Eviction in turn.
 
 use anyhow::{Context as _, ensure};
 use belay_e2e::eviction_requests::EvictionRequestSimulator;
@@ -81,7 +82,7 @@ pub(crate) async fn eviction(
 ) -> anyhow::Result<Value> {
     ns.eventually(&format!("the Eviction of {} {what}", pod.name), SOON, async || {
         let eviction = player.eviction(pod).await?;
-        ensure!(is_so(&eviction), "it is {}", eviction["status"]);
+        ensure!(is_so(&eviction), "the Eviction's status is {}", eviction["status"]);
         Ok(eviction)
     })
     .await

@@ -41,7 +41,7 @@ fn holds_work_without_eviction_request_api() {
         }
         let logs = belay.logs();
         let told = logs.lines().find(|line| line.contains("lifecycle.k8s.io"));
-        ensure!(told.is_none(), "{told:?}");
+        ensure!(told.is_none(), "Belay logged about the unserved API: {told:?}");
         Ok(())
     });
 }

@@ -38,7 +38,7 @@ fn early_withdrawal_deletes_hold_and_next_request_is_held() {
         ensure!(hold_of(ns, &victim).await?["status"]["phase"] == "Active");
         // Deleting a request withdraws it as well.
         player.delete(&both[1]).await?;
-        let last = eviction(ns, player, &victim, "is cancelled", is_cancelled).await?;
+        let last = eviction(ns, player, &victim, "is canceled", is_cancelled).await?;
         ensure!(report(&last, RESPONDER)?.0 == "Canceled", "{last}");
         ns.eventually("the hold is deleted", SOON, async || {
             let holds = holds(ns).await?;
@@ -46,16 +46,16 @@ fn early_withdrawal_deletes_hold_and_next_request_is_held() {
             Ok(())
         })
         .await?;
-        ns.eventually("the Event is there", SOON, async || {
+        ns.eventually("an EvictionWithdrawn Event is emitted", SOON, async || {
             let events = events(ns, "web").await?;
             ensure!(events.iter().any(|event| event.starts_with("EvictionWithdrawn")), "{events:#?}");
             Ok(())
         })
         .await?;
-        ensure!(web.pods().await?.iter().any(|pod| pod.uid == victim.uid && !pod.terminating), "it was evicted");
+        ensure!(web.pods().await?.iter().any(|pod| pod.uid == victim.uid && !pod.terminating), "the pod was evicted");
 
         player.request(&victim, REQUESTER).await?;
-        eviction(ns, player, &victim, "is taken up again", |eviction| {
+        eviction(ns, player, &victim, "is active again", |eviction| {
             has_heartbeat(eviction) && !is_cancelled(eviction)
         })
         .await?;
@@ -75,12 +75,12 @@ fn started_handover_continues_after_withdrawal() {
         load.wait_for_successes(20, SOON).await?;
         let request = player.request(&victim, REQUESTER).await?;
         ns.eventually("the Deployment is restarted", SOON, async || {
-            ensure!(restarts(ns, "web").await? == 1, "not yet");
+            ensure!(restarts(ns, "web").await? == 1, "no restart is recorded yet");
             Ok(())
         })
         .await?;
         player.withdraw(&request).await?;
-        eviction(ns, player, &victim, "is cancelled", is_cancelled).await?;
+        eviction(ns, player, &victim, "is canceled", is_cancelled).await?;
         let hold = hold_in_phase(ns, &victim, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
         ensure!(web.only_pod().await?.uid != victim.uid && restarts(ns, "web").await? == 1);

@@ -15,14 +15,14 @@ async fn undo_restores_good_version(ns: &Namespace, web: &Workload) -> anyhow::R
     web.available(SOON).await?;
     ns.eventually("each version has one revision", SOON, async || {
         let sets = web.replica_sets().await?.len();
-        ensure!(sets == 3, "there are {sets}");
+        ensure!(sets == 3, "the Deployment has {sets} ReplicaSets");
         Ok(())
     })
     .await?;
     rollout(ns, "undo").await?;
     web.available(SOON).await?;
     let version = web.only_pod().await?.pod.annotations().get("example.com/version").cloned();
-    ensure!(version.as_deref() == Some("good"), "{version:?} runs");
+    ensure!(version.as_deref() == Some("good"), "the running version is {version:?}");
     Ok(())
 }
 
@@ -67,7 +67,7 @@ fn old_replica_set_is_kept_for_pdb_while_pod_terminates() {
         ends_as(ns, &victim, "HandedOver").await?;
         let has_sets = async |count: usize| {
             let sets = web.replica_sets().await?.len();
-            ensure!(sets == count, "there are {sets}");
+            ensure!(sets == count, "the Deployment has {sets} ReplicaSets");
             Ok(())
         };
         ns.throughout("the old ReplicaSet is kept", A_WHILE, async || has_sets(2).await).await?;

@@ -74,7 +74,7 @@ fn second_undo_ends_handover() {
         ends_as(ns, &victim, "Reverted").await?;
         events_with(ns, "web", &["HandoverFailed"]).await?;
         let annotations = web.deployment().await?.spec.template.metadata.and_then(|meta| meta.annotations);
-        ensure!(!annotations.unwrap_or_default().contains_key("belay.dev/restart"), "Belay restarted it a third time");
+        ensure!(!annotations.unwrap_or_default().contains_key("belay.dev/restart"), "Belay made a third restart");
         evict_until_allowed(ns, &victim).await
     });
 }

@@ -12,7 +12,7 @@ async fn running_and_not_ready(ns: &Namespace) -> anyhow::Result<(Workload, PodI
     ns.apply(&policy("web", "")).await?;
     protected(ns, "web").await?;
     let runs = |pod: &PodInfo| pod.pod.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Running"));
-    let pod = ns.eventually("its pod runs", SOON, async || web.pods().await?.into_iter().find(runs).context("none"));
+    let pod = ns.eventually("a pod runs", SOON, async || web.pods().await?.into_iter().find(runs).context("no pod"));
     let pod = pod.await?;
     Ok((web, pod))
 }
@@ -28,7 +28,7 @@ fn unready_pod_stops_before_replacement_starts() {
             Ok(pods)
         });
         let phase = pods.await?.into_iter().find(|pod| pod.uid == victim.uid).and_then(|pod| pod.pod.status?.phase);
-        ensure!(phase.as_deref() != Some("Running"), "two copies run");
+        ensure!(phase.as_deref() != Some("Running"), "the old pod still runs while its replacement exists");
         ends_as(ns, &victim, "HandedOver").await.map(drop)
     });
 }

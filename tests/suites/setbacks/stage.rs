@@ -32,7 +32,7 @@ pub(crate) async fn without_capacity(web: Web<'_>, spec: &str) -> anyhow::Result
     Ok((web, victim))
 }
 
-/// Requests the eviction until the denial contains `words`. Fails if the eviction is allowed.
+/// Requests the eviction until the denial contains `expected`. Fails if the eviction is allowed.
 pub(crate) async fn held_with(ns: &Namespace, victim: &PodInfo, words: &str) -> anyhow::Result<()> {
     let what = format!("the denial contains {words:?}");
     let refusal = ns.eventually(&what, SOON, async || {
@@ -80,7 +80,7 @@ pub(crate) async fn at_rest(ns: &Namespace, web: &Workload, replicas: i32) -> an
     .await
 }
 
-/// Waits until the policy's status contains `words`.
+/// Waits until the policy's status contains `expected`.
 pub(crate) async fn policy_status_contains(ns: &Namespace, words: &str) -> anyhow::Result<()> {
     ns.eventually(&format!("the policy's status contains {words:?}"), SOON, async || {
         let status = ns.get("handoverpolicy", "web").await?["status"].to_string();
@@ -90,7 +90,7 @@ pub(crate) async fn policy_status_contains(ns: &Namespace, words: &str) -> anyho
     .await
 }
 
-/// Waits until the output of a dry-run drain contains `words`, and checks that `belay explain pod` does too.
+/// Waits until the output of a dry-run drain contains `expected`, and checks that `belay explain pod` does too.
 pub(crate) async fn dry_run_reports(ns: &Namespace, pod: &PodInfo, words: &str) -> anyhow::Result<()> {
     ns.eventually(&format!("the dry run reports {words:?}"), SOON, async || {
         let exit = ns.drain(&pod.node, &["--dry-run=server"]).await?.exit(SOON).await?;
