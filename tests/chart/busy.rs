@@ -47,7 +47,7 @@ pub(crate) static WITH_PRESETS: LazyLock<PathBuf> = LazyLock::new(|| {
     copy_folder(&chart::folder(), &copy);
     let presets = copy.join("files/presets");
     let _ = std::fs::remove_dir_all(&presets);
-    std::fs::create_dir_all(&presets).expect("the folder can be made");
+    std::fs::create_dir_all(&presets).expect("the directory can be created");
     for (name, text) in PRESETS {
         std::fs::write(presets.join(format!("{name}.yaml")), text).expect("the preset can be written");
     }
@@ -55,8 +55,8 @@ pub(crate) static WITH_PRESETS: LazyLock<PathBuf> = LazyLock::new(|| {
 });
 
 fn copy_folder(from: &Path, to: &Path) {
-    std::fs::create_dir_all(to).expect("the folder can be made");
-    for entry in std::fs::read_dir(from).expect("the folder can be read") {
+    std::fs::create_dir_all(to).expect("the directory can be created");
+    for entry in std::fs::read_dir(from).expect("the directory can be read") {
         let path = entry.expect("the entry can be read").path();
         let target = to.join(path.file_name().expect("an entry has a name"));
         if path.is_dir() {
@@ -178,8 +178,8 @@ fn custom_rules_precede_presets_in_values_order() {
     let entries = entries.iter().filter_map(|entry| entry["name"].as_str()?.strip_suffix(".busy.belay.dev"));
     assert_eq!(entries.collect::<Vec<_>>(), names(&rules));
     let owners = "apiGroups: [\"example.com\"]\n    resources: [\"workers\"]";
-    let manifest = chart::template_from(&WITH_PRESETS, &values, &[]).expect("it was rendered before");
-    assert_eq!(manifest.matches(owners).count(), 3, "read by both components, deleted by one");
+    let manifest = chart::template_from(&WITH_PRESETS, &values, &[]).expect("the same values rendered above");
+    assert_eq!(manifest.matches(owners).count(), 3, "expected two RBAC rules to read owners, and one to delete them");
 }
 
 #[test]
@@ -240,7 +240,7 @@ fn preset_equals_its_rules_passed_as_values() {
         assert_eq!(by_name.config(), by_hand.config(), "{preset}");
         assert_eq!(by_name.webhooks(), by_hand.webhooks(), "{preset}");
     }
-    let row = documentation::rows().into_iter().find(|row| row.path == "busyHints.presets").expect("it is documented");
+    let row = documentation::rows().into_iter().find(|row| row.path == "busyHints.presets").expect("a documented key");
     assert!(known.iter().all(|preset| row.description.contains(&format!("`{preset}`"))), "{}", row.description);
     // Enabling all presets checks that their rule names are unique.
     Objects::render(&busy(&json!({ "presets": known })));
@@ -273,7 +273,7 @@ fn the_documented_rule_is_accepted_and_shows_every_key() {
     let schema: Value = serde_json::from_str(&chart::read("values.schema.json")).expect("the schema is JSON");
     let mut found = Vec::new();
     keys(&schema["$defs"]["busyRule"], &schema, "", &mut found);
-    assert!(found.len() > 30, "only {found:?}");
+    assert!(found.len() > 30, "too few keys were found in the schema: {found:?}");
     for path in found {
         let shown = path.replace("/states/", "/states/0/").replace("/matchExpressions/", "/matchExpressions/0/");
         assert!(rule.pointer(&shown).is_some(), "{path} is not in the comment of values.yaml");

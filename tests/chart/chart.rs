@@ -51,11 +51,11 @@ pub(crate) fn helm(arguments: &[&str], values: &Value) -> Output {
         .stderr(Stdio::piped())
         .spawn()
         .expect("Helm starts");
-    let mut stdin = child.stdin.take().expect("the pipe was asked for");
+    let mut stdin = child.stdin.take().expect("stdin is piped");
     // If Helm exits before it reads the values, its own output reports the error.
     let _ = stdin.write_all(values.to_string().as_bytes());
     drop(stdin);
-    child.wait_with_output().expect("Helm ends")
+    child.wait_with_output().expect("Helm exits")
 }
 
 /// Renders the Helm release `belay` and returns the manifest, or Helm's error.

@@ -122,7 +122,7 @@ fn job_environment_uses_the_release_object_names() {
     let container = &objects.get("Job", "rope-cleanup")["spec"]["template"]["spec"]["containers"][0];
     let given = |name: &str| {
         let variables = container["env"].as_array().expect("variables");
-        let entry = variables.iter().find(|entry| entry["name"] == name).expect("it is given");
+        let entry = variables.iter().find(|entry| entry["name"] == name).expect("the environment variable is set");
         entry["value"].as_str().expect("a value").to_owned()
     };
     objects.get("Deployment", &given("BELAY_CONTROLLER"));

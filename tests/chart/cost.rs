@@ -34,7 +34,7 @@ fn disabled_deletion_costs_render_nothing() {
     let mut off = matrix::everything()["deletionCost"].clone();
     off["enabled"] = json!(false);
     let values = json!({ "deletionCost": off, "admission": { "binding": { "timeoutSeconds": 5 } } });
-    let render = |values: &Value| chart::template(values, &[]).expect("the values are right");
+    let render = |values: &Value| chart::template(values, &[]).expect("the values are valid");
     assert_eq!(render(&values), render(&json!({})));
 }
 
@@ -74,7 +74,7 @@ fn binding_webhook_exists_only_when_enabled() {
 
 #[test]
 fn binding_webhook_uses_its_settings_and_shared_selector() {
-    let found = entry(&Objects::render(&matrix::everything())).expect("it is on");
+    let found = entry(&Objects::render(&matrix::everything())).expect("the binding webhook entry is rendered");
     assert_eq!(found["failurePolicy"], "Fail");
     assert_eq!(found["timeoutSeconds"], 4);
     assert_eq!(found["namespaceSelector"]["matchLabels"], json!({ "example.com/belay": "on" }));

@@ -71,7 +71,7 @@ pub(crate) fn rows() -> Vec<Row> {
             continue;
         }
         let default = defaults.pointer(&format!("/{}", sections.join("/"))).cloned();
-        let default = default.unwrap_or_else(|| panic!("{path} is not in values.yaml as it is read"));
+        let default = default.unwrap_or_else(|| panic!("{path} is not in the parsed values.yaml"));
         rows.push(Row { path, default, description: std::mem::take(&mut comment) });
         inside = Some(depth);
     }
@@ -96,8 +96,8 @@ fn table(rows: &[Row]) -> String {
 #[test]
 fn readme_table_is_up_to_date() {
     let readme = chart::read("README.md");
-    let (before, rest) = readme.split_once(BEGIN).expect("the README has a place for the table");
-    let (_, after) = rest.split_once(END).expect("the table has an end");
+    let (before, rest) = readme.split_once(BEGIN).expect("the README has the table's start marker");
+    let (_, after) = rest.split_once(END).expect("the README has the table's end marker");
     let expected = format!("{before}{BEGIN}{}{END}{after}", table(&rows()));
     chart::assert_generated(&chart::folder().join("README.md"), &expected);
 }
@@ -162,7 +162,7 @@ fn schema_has_exactly_the_keys_of_the_values() {
         if documented.iter().any(|row| row == path) {
             return;
         }
-        assert_eq!(schema.resolved()["additionalProperties"], false, "`{path}` is open in the schema");
+        assert_eq!(schema.resolved()["additionalProperties"], false, "the schema allows unknown keys in `{path}`");
         let known = schema.resolved()["properties"].as_object().unwrap_or_else(|| panic!("{path} has no properties"));
         let values = value.as_object().unwrap_or_else(|| panic!("{path} is not an object"));
         for key in known.keys() {

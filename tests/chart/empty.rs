@@ -63,16 +63,16 @@ fn try_each(empty: &[Value]) {
                         !error.contains("nil pointer") && !error.contains("wrong type"),
                         "{path}: {empty}: {error}"
                     );
-                    assert!(!empty.is_null() || is_set, "{path} without a value is refused: {error}");
+                    assert!(!empty.is_null() || is_set, "{path} without a value is rejected: {error}");
                 }
-                Err(error) => panic!("{path}: {empty} is refused, and not by its name: {error}"),
+                Err(error) => panic!("{path}: {empty} is rejected, but the error does not include the key: {error}"),
                 Ok(manifest) if means_none => {
-                    assert!(Ok(manifest) != plain || *empty == json!({}), "{path}: {empty} is not none");
+                    assert!(Ok(manifest) != plain || *empty == json!({}), "{path}: {empty} should remove the default");
                 }
                 Ok(manifest) => {
-                    // Helm merges `{}` with existing keys, but `with` replaces them, so compare with the default.
+                    // Helm merges `{}` with existing keys, but `values_with` replaces them, so compare with the default.
                     let expected = if is_set { render(&with(path, default)) } else { plain.clone() };
-                    assert!(Ok(manifest) == expected, "{path}: {empty} is not the default");
+                    assert!(Ok(manifest) == expected, "{path}: {empty} should render like the default");
                 }
             }
         }
@@ -86,7 +86,7 @@ fn try_each(empty: &[Value]) {
 
 #[test]
 fn defaults_json_matches_values_yaml() {
-    let json = serde_json::to_string_pretty(&chart::read_yaml("values.yaml")).expect("it was read as JSON");
+    let json = serde_json::to_string_pretty(&chart::read_yaml("values.yaml")).expect("the values are valid JSON");
     chart::assert_generated(&chart::folder().join("files/defaults.json"), &format!("{json}\n"));
 }
 

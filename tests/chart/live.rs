@@ -22,7 +22,7 @@ const CLUSTER_SCOPED: &str = "clusterrolebindings,clusterroles,customresourcedef
 /// Kinds whose status is written by controllers. For all other kinds, even the resourceVersion must not change.
 const WITH_STATUS: &[&str] = &["CustomResourceDefinition", "Deployment", "PodDisruptionBudget"];
 
-/// Runs Helm on the chart: `helm install belay CHART --namespace NS -f - MORE`.
+/// Runs Helm on the chart: `helm ACTION belay CHART --namespace NS --no-hooks -f - EXTRA_ARGS`.
 async fn helm(ns: &Namespace, action: &str, values: &Value, more: &[&str]) -> anyhow::Result<()> {
     let folder = chart::folder();
     let chart = folder.to_str().context("the path is not UTF-8")?;
@@ -202,10 +202,10 @@ fn upgrades_change_nothing_and_uninstalling_leaves_only_the_crds() {
         ns.apply(POLICY).await?;
         ns.cluster().helm(UNINSTALL.into_iter().chain(["--namespace", ns.name()])).ok().await?;
         let left: Vec<String> = objects(ns).await?.into_keys().collect();
-        ensure!(left == KEPT_CRDS, "{left:?} are left");
+        ensure!(left == KEPT_CRDS, "only the CRDs should remain after uninstall, but found {left:?}");
         let in_namespace = items(ns, &[NAMESPACED]).await?;
         let in_namespace: Vec<String> = in_namespace.iter().map(chart::name).collect();
-        ensure!(in_namespace == ["ConfigMap/kube-root-ca.crt", "ServiceAccount/default"], "{in_namespace:?} are left");
+        ensure!(in_namespace == ["ConfigMap/kube-root-ca.crt", "ServiceAccount/default"], "{in_namespace:?} remain");
         ns.get("handoverpolicy", "web").await.context("the user's policy is kept with its CRD")?;
 
         // A later install adopts the kept CRDs, and can be configured to delete them on uninstall.
@@ -214,7 +214,7 @@ fn upgrades_change_nothing_and_uninstalling_leaves_only_the_crds() {
         ns.get("handoverpolicy", "web").await?;
         ns.cluster().helm(UNINSTALL.into_iter().chain(["--namespace", ns.name()])).ok().await?;
         let left: Vec<String> = objects(ns).await?.into_keys().collect();
-        ensure!(left.is_empty(), "{left:?} are left");
+        ensure!(left.is_empty(), "no object should remain after uninstall, but found {left:?}");
         Ok(())
     });
 }
@@ -369,7 +369,7 @@ fn restricted_namespace_admits_the_pods() {
                 pod["spec"]["containers"][0]["securityContext"]["allowPrivilegeEscalation"] = json!(true);
                 let refused = create(ns, &pod).await?;
                 let complaint = refused.err().unwrap_or_default();
-                ensure!(complaint.contains("violates PodSecurity"), "the namespace admits anything: {complaint}");
+                ensure!(complaint.contains("violates PodSecurity"), "expected a PodSecurity denial: {complaint}");
             }
         }
         Ok(())

@@ -20,7 +20,7 @@ struct PromqlResponse {
     wrong: Vec<String>,
     /// The selectors of each expression, starting with those of the rules.
     asked: Vec<Vec<Selector>>,
-    /// The alerts that fire in each scene.
+    /// The alerts that fire in each scene. A scene is a set of input time series and a duration to evaluate them for.
     firing: Vec<Vec<Alert>>,
 }
 
@@ -42,20 +42,20 @@ struct Alert {
 /// Evaluates a rule file, expressions and scenes with Prometheus's libraries.
 fn prometheus(rules: &Value, expressions: &[String], scenes: &[Value]) -> PromqlResponse {
     let request = json!({ "rules": rules.to_string(), "expressions": expressions, "scenes": scenes });
-    let program = programs::promql().expect("the program can be built");
+    let program = programs::promql().expect("the promql helper can be built");
     let mut child = process::guarded(&program)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .expect("the program starts");
+        .expect("the promql helper starts");
     // The helper reads all of its input before it responds, so this cannot deadlock.
-    let mut input = child.stdin.take().expect("its input is ours");
-    input.write_all(request.to_string().as_bytes()).expect("it reads the request");
+    let mut input = child.stdin.take().expect("stdin is piped");
+    input.write_all(request.to_string().as_bytes()).expect("the promql helper reads the request");
     drop(input);
-    let output = child.wait_with_output().expect("the program ends");
+    let output = child.wait_with_output().expect("the promql helper exits");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    serde_json::from_slice(&output.stdout).expect("an answer")
+    serde_json::from_slice(&output.stdout).expect("the response is valid JSON")
 }
 
 /// The labels that the PodMonitor and the ServiceMonitor add to scraped series.
@@ -87,7 +87,7 @@ fn exported_metrics() -> BTreeMap<String, BTreeSet<String>> {
             (name, labels(columns.nth(1).expect("labels")))
         })
         .collect();
-    assert!(served.len() > 25, "only {served:?} were found");
+    assert!(served.len() > 25, "too few metrics were found: {served:?}");
     served
 }
 
@@ -124,7 +124,7 @@ fn assert_metrics_exist(asked: &[Vec<Selector>]) {
         let known = match (of_api_server, served.get(metric).or_else(|| served.get(name))) {
             (Some(labels), _) => labels.iter().map(|&label| label.to_owned()).collect(),
             (None, Some(labels)) => labels.clone(),
-            (None, None) => panic!("{metric} is not served"),
+            (None, None) => panic!("{metric} is not exported"),
         };
         for label in labels {
             let of_targets = if of_api_server.is_some() { COMMON_TARGET_LABELS } else { TARGET_LABELS };

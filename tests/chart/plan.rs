@@ -11,7 +11,7 @@ fn render(consolidation: &Value) -> Objects {
 
 #[test]
 fn mode_off_renders_nothing() {
-    let text = |values: &Value| chart::template(values, &[]).expect("the values are right");
+    let text = |values: &Value| chart::template(values, &[]).expect("the values are valid");
     // Helm parses an unquoted `Off` as `false`.
     for mode in [json!("Off"), json!(false)] {
         let off = json!({"mode": mode, "instanceTypes": "types", "interval": "5s"});
@@ -33,7 +33,7 @@ fn invalid_values_are_rejected_with_their_key() {
         (json!({"deadline": "0s"}), "deadline"),
         (json!({"mode": "Advise", "instanceTypes": "kube-system/types"}), "instanceTypes"),
     ] {
-        let refusal = chart::template(&json!({ "consolidation": values }), &[]).expect_err("it is refused");
+        let refusal = chart::template(&json!({ "consolidation": values }), &[]).expect_err("the values are rejected");
         assert!(format!("{refusal:?}").contains(key), "{refusal:?}");
     }
 }
@@ -95,7 +95,7 @@ fn cleanup_gets_node_permissions_only_after_execute() {
 fn upgrade_to_advise_can_revert_a_command_without_pools() {
     for (mode, expected) in [("Advise", true), ("Off", false)] {
         let text =
-            chart::template(&json!({"consolidation": {"mode": mode}}), &["--is-upgrade"]).expect("it is rendered");
+            chart::template(&json!({"consolidation": {"mode": mode}}), &["--is-upgrade"]).expect("the chart renders");
         assert_eq!(text.contains("Reverts an unfinished consolidation"), expected, "{mode}");
     }
 }

@@ -270,7 +270,7 @@ fn tokens_are_mounted_only_in_the_charts_pods() {
             let volumes = template["spec"]["volumes"].as_array().into_iter().flatten();
             assert!(
                 volumes.into_iter().all(|volume| volume.get("projected").is_none()),
-                "{case}: {maker}: a second token"
+                "{case}: {maker}: a projected volume would mount a second token"
             );
         }
     });

@@ -48,8 +48,8 @@ fn test_pod_runs_probe_with_the_controller_settings() {
     assert_eq!(container["env"], expected);
     // Users can also run the probe manually: `kubectl exec deploy/rope-controller -- /usr/local/bin/belay probe`.
     let controller = &objects.get("Deployment", "rope-controller")["spec"]["template"]["spec"]["containers"][0];
-    for variable in &expected.as_array().expect("it is a list")[..2] {
-        let its = controller["env"].as_array().expect("it has variables");
+    for variable in &expected.as_array().expect("a list")[..2] {
+        let its = controller["env"].as_array().expect("the controller has environment variables");
         assert!(its.contains(variable), "{variable} is not in {its:?}");
     }
     objects.get("ValidatingWebhookConfiguration", "rope");
@@ -65,7 +65,7 @@ fn test_pod_runs_probe_with_the_controller_settings() {
         assert_eq!(container[key], controller["containers"][0][key], "{key}");
     }
     assert_eq!(pod["spec"]["affinity"]["nodeAffinity"], controller["affinity"]["nodeAffinity"]);
-    assert!(pod["spec"]["affinity"].get("podAntiAffinity").is_none(), "the controllers' nodes may be all there are");
+    assert!(pod["spec"]["affinity"].get("podAntiAffinity").is_none(), "the pod must fit on the controller's nodes");
 }
 
 #[test]

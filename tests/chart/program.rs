@@ -47,7 +47,7 @@ fn documented_rule_shows_the_real_defaults() {
     let shown = busy::documented_rule();
     let mut short = shown.clone();
     for key in ["onUnknown", "startupGrace", "idleDebounce", "maxBusy", "hints", "eviction"] {
-        short.as_object_mut().expect("a rule").remove(key).expect("it is shown");
+        short.as_object_mut().expect("a rule").remove(key).expect("the documented rule has the key");
     }
     assert_eq!(read(&shown), read(&short));
 }
@@ -89,12 +89,12 @@ fn chart_and_binary_have_the_same_defaults() {
     let required = "certs: { secretName: belay-ca, dnsNames: [belay-webhook.belay-system.svc] }\n\
                     webhookConfigurations: { validating: belay, mutating: belay }\n\
                     leaderElection: { leaseName: belay-controller }\n";
-    let own = Config::parse(Path::new("config.yaml"), required).expect("the rest has defaults");
+    let own = Config::parse(Path::new("config.yaml"), required).expect("all other keys have defaults");
     assert_eq!(rendered, own);
 
     // The `deletionCost` section is rendered only if it is enabled.
     let on = "deletionCost: { enabled: true }\nevictionHold: { enabled: false }\n";
-    let own = Config::parse(Path::new("config.yaml"), &format!("{required}{on}")).expect("the rest has defaults");
+    let own = Config::parse(Path::new("config.yaml"), &format!("{required}{on}")).expect("other keys have defaults");
     assert_eq!(read(&Objects::render(&matrix::cost_alone())), own);
 }
 
@@ -103,7 +103,7 @@ fn chart_and_binary_have_the_same_defaults() {
 fn default_consolidation_values_are_not_rendered() {
     assert_eq!(Objects::render(&json!({})).config()["consolidation"], Value::Null);
     let values = &chart::parse(&chart::read("values.yaml"))[0]["consolidation"];
-    let own = serde_json::from_value::<Consolidation>(values.clone()).expect("the program has the same keys");
+    let own = serde_json::from_value::<Consolidation>(values.clone()).expect("the binary accepts the same keys");
     assert_eq!(own, Consolidation::default());
     let one = json!({ "consolidation": { "coverage": "NodePool" } });
     assert_eq!(Objects::render(&one).config()["consolidation"], one["consolidation"]);
@@ -141,7 +141,7 @@ fn check_config_and_chart_reject_the_same_values() {
         let mut file = values.clone();
         file["certs"] = json!({ "secretName": "a", "dnsNames": ["a"] });
         file["webhookConfigurations"] = json!({ "validating": "a", "mutating": "a" });
-        let config = Config::parse(Path::new("config.yaml"), &file.to_string()).expect("the servers run with it");
+        let config = Config::parse(Path::new("config.yaml"), &file.to_string()).expect("the file can be parsed");
         let said = [chart::template(&values, &[]).is_ok(), config.mistakes(&Schemas::built_in()).is_empty()];
         assert_eq!(said, [is_good; 2], "{values}");
     }

@@ -53,7 +53,7 @@ fn granted_with_duplicates(objects: &Objects, account: &str) -> Vec<String> {
 fn expand(rule: &Value, scope: &str) -> Permissions {
     let texts = |key: &str| -> Vec<&str> {
         let values = rule[key].as_array().into_iter().flatten();
-        values.map(|value| value.as_str().expect("a rule is made of text")).collect()
+        values.map(|value| value.as_str().expect("a rule's values are strings")).collect()
     };
     let names = match texts("resourceNames") {
         names if names.is_empty() => vec![String::new()],
@@ -164,7 +164,7 @@ fn disabling_scale_removes_pod_and_autoscaler_patches() {
     let [_, without] = components(&Objects::render(&json!({ "evictionHold": { "scale": { "enabled": false } } })));
     let of_scale = "pods, autoscaling/horizontalpodautoscalers, keda.sh/scaledobjects, argoproj.io/rollouts: patch";
     assert_eq!(&with - &without, grant("cluster", &[of_scale]));
-    assert_eq!(&without - &with, grant(NAMESPACE, &["pods: patch"]), "for the standby entries");
+    assert_eq!(&without - &with, grant(NAMESPACE, &["pods: patch"]), "standby entries still need to label pods");
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn effective(mut rights: Permissions) -> Permissions {
 #[test]
 fn combined_capabilities_grant_the_union_once() {
     let alone = |capability: &str| {
-        let values = matrix::combinations().into_iter().find(|(name, _)| name == capability).expect("it is there").1;
+        let values = matrix::combinations().into_iter().find(|(name, _)| name == capability).expect("a capability").1;
         components(&Objects::render(&values))
     };
     let each: Vec<(&str, [Permissions; 2])> =
@@ -451,6 +451,6 @@ fn rbac_page_lists_every_permission() {
         let resource =
             resource.split_once('/').filter(|_| !resource.starts_with("pods/")).map_or(resource, |(_, rest)| rest);
         let names = |words: &str| words.split([',', ' ', '.']).any(|word| word == resource);
-        assert!(grants.iter().any(|(resources, verbs)| names(resources) && verbs.contains(verb)), "no row has {right}");
+        assert!(grants.iter().any(|(resources, verbs)| names(resources) && verbs.contains(verb)), "undocumented: {right}");
     }
 }

@@ -70,7 +70,7 @@ fn out_of_range_probe_interval_is_rejected() {
         (at("soon"), &["/probe/interval", "'soon' does not match"]),
     ]);
     for interval in ["5s", "10m", "9m60s"] {
-        chart::template(&at(interval), &[]).expect("these are within the bounds");
+        chart::template(&at(interval), &[]).expect("the interval is within the bounds");
     }
 }
 
@@ -98,9 +98,9 @@ fn out_of_range_deletion_cost_values_are_rejected() {
         let values = json!({ "deletionCost": {
             "settlePeriod": settle, "standDownPeriod": stand_down, "writesPerSecond": writes,
         } });
-        chart::template(&cost(&values), &[]).expect("these are within the bounds");
+        chart::template(&cost(&values), &[]).expect("the values are within the bounds");
     }
-    chart::template(&json!({ "writesPerSecond": 1 }), &[]).expect("they are off");
+    chart::template(&json!({ "writesPerSecond": 1 }), &[]).expect("any rate is valid while deletion costs are disabled");
 }
 
 #[test]
@@ -221,7 +221,7 @@ fn selecting_a_system_namespace_is_rejected() {
             &["matchLabels selects namespace belay-system", "Remove the label"],
         ),
     ]);
-    chart::template(&listed(json!(["shop"])), &[]).expect("other namespaces may be named");
+    chart::template(&listed(json!(["shop"])), &[]).expect("other namespaces can be selected");
 }
 
 #[test]
@@ -243,7 +243,7 @@ fn selecting_an_excluded_namespace_is_rejected() {
         (default_policy(json!(["shop"]), json!(["shop"])), &["contains shop", "excludedNamespaces excludes"]),
         (selected, &["selects namespace shop", "excludedNamespaces excludes"]),
     ]);
-    chart::template(&default_policy(json!(["*"]), json!(["shop"])), &[]).expect("all but one is no contradiction");
+    chart::template(&default_policy(json!(["*"]), json!(["shop"])), &[]).expect("`*` can be combined with exclusions");
 }
 
 #[test]
@@ -251,7 +251,7 @@ fn short_abandon_after_is_rejected() {
     let after = |time: &str| json!({ "evictionHold": { "scale": { "abandonAfter": time } } });
     let expected = ["evictionHold.scale.abandonAfter", "at least 4m30s", "Cluster Autoscaler"];
     assert_rejected(&[(after("3m30s"), &expected), (after("4m29s"), &expected)]);
-    chart::template(&after("4m30s"), &[]).expect("it comes back in time");
+    chart::template(&after("4m30s"), &[]).expect("the minimum is accepted");
 }
 
 #[test]
@@ -268,7 +268,7 @@ fn unsafe_lease_timings_are_rejected() {
         (election("15s", "10s", "0s"), &["retryPeriod (0s) must be at least 1s"]),
     ]);
     for (lease, renew, retry) in [("1m", "59s", "2s"), ("1h", "59m59s", "1m"), ("1h1s", "1h", "10s")] {
-        chart::template(&election(lease, renew, retry), &[]).expect("the order is right");
+        chart::template(&election(lease, renew, retry), &[]).expect("leaseDuration > renewDeadline > retryPeriod");
     }
 }
 
@@ -412,7 +412,8 @@ fn conflicting_busy_rules_are_rejected() {
             &["webhook.extraEnv sets BELAY_CONTROLLER"],
         ),
     ]);
-    chart::template(&rule(&json!({ "owner": owner, "eviction": { "idle": "DeleteOwner" } })), &[]).expect("an owner");
+    chart::template(&rule(&json!({ "owner": owner, "eviction": { "idle": "DeleteOwner" } })), &[])
+        .expect("DeleteOwner is valid with a direct owner");
 }
 
 #[test]
@@ -445,7 +446,7 @@ fn undefined_expression_variables_are_rejected() {
         chart::template(&states(innocent, &none), &[]).unwrap_or_else(|error| panic!("{innocent}: {error}"));
     }
     let named = json!({ "owner": { "group": "", "kind": "Worker" }, "linkedPods": { "labelKey": "a" } });
-    chart::template(&states("has(owner.status) || linked.size() > 0", &named), &[]).expect("both are named");
+    chart::template(&states("has(owner.status) || linked.size() > 0", &named), &[]).expect("the rule defines both");
 }
 
 #[test]

@@ -79,7 +79,7 @@ fn templates_use_no_lookup_time_or_randomness() {
     let mut folders = vec![chart::folder().join("templates")];
     let mut read = 0;
     while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(&folder).expect("the folder can be read") {
+        for entry in std::fs::read_dir(&folder).expect("the directory can be read") {
             let path = entry.expect("the entry can be read").path();
             if path.is_dir() {
                 folders.push(path);
@@ -126,7 +126,7 @@ fn each_capability_renders_only_its_objects() {
     let mut expected: Vec<&str> = BASE.iter().chain(EVICTION_HOLD).copied().collect();
     expected.retain(|name| *name != "ClusterRole/belay-edit");
     expected.sort_unstable();
-    assert_eq!(Objects::render(&matrix::busy_alone()).names(), expected, "there are no policies to edit");
+    assert_eq!(Objects::render(&matrix::busy_alone()).names(), expected, "busy hints need no policy editor role");
     expected.retain(|name| *name != "ClusterRole/belay-view" && *name != "ValidatingWebhookConfiguration/belay");
     expected.retain(|name| !name.starts_with("Service/belay-webhook-"));
     assert_eq!(Objects::render(&matrix::cost_alone()).names(), expected, "deletion costs need no eviction webhook");
@@ -264,7 +264,7 @@ fn unsupported_kubernetes_versions_are_rejected() {
     let error = chart::template(&json!({}), &["--kube-version", "1.32.9"]).expect_err("1.32 is too old");
     assert!(error.contains("chart requires kubeVersion: >=1.33.0-0"), "{error}");
     for version in ["1.33.0", "1.33.4-gke.1036000", "v1.37.2-eks-99d6cc0"] {
-        chart::template(&json!({}), &["--kube-version", version]).expect("1.33 and newer are served");
+        chart::template(&json!({}), &["--kube-version", version]).expect("1.33 and newer are supported");
     }
 }
 
@@ -286,7 +286,7 @@ fn crds_match_their_files_and_are_kept_by_default() {
     for (values, kept) in [(json!({}), true), (json!({ "crds": { "keep": false } }), false)] {
         let objects = Objects::render(&values);
         let mut count = 0;
-        for entry in std::fs::read_dir(chart::folder().join("files/crds")).expect("the folder can be read") {
+        for entry in std::fs::read_dir(chart::folder().join("files/crds")).expect("the directory can be read") {
             let file = entry.expect("the entry can be read").file_name();
             let crd = chart::read_yaml(&format!("files/crds/{}", file.to_string_lossy()));
             let rendered = objects.get("CustomResourceDefinition", crd["metadata"]["name"].as_str().expect("a name"));

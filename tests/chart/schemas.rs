@@ -32,27 +32,27 @@ struct DecodeResult {
 
 /// Decodes each manifest with every Kubernetes version, and returns the results by version.
 fn decode_all(manifests: &[String]) -> Vec<(String, Vec<Vec<DecodeResult>>)> {
-    let programs = programs::schemas().expect("the programs can be built");
+    let programs = programs::schemas().expect("the schema checkers can be built");
     let judged = programs.into_iter().map(|(version, program)| {
         let mut child = process::guarded(&program)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
-            .expect("the program starts");
-        let mut input = child.stdin.take().expect("its input is ours");
+            .expect("the schema checker starts");
+        let mut input = child.stdin.take().expect("stdin is piped");
         let output = std::thread::scope(|scope| {
             // Write from a separate thread, so that full pipes cannot deadlock the two processes.
             scope.spawn(move || {
                 for manifest in manifests {
                     let line = json!(manifest).to_string() + "\n";
-                    input.write_all(line.as_bytes()).expect("it reads every manifest");
+                    input.write_all(line.as_bytes()).expect("the schema checker reads every manifest");
                 }
             });
-            child.wait_with_output().expect("the program ends")
+            child.wait_with_output().expect("the schema checker exits")
         });
-        assert!(output.status.success(), "{version}: the program failed");
-        let text = String::from_utf8(output.stdout).expect("answers are UTF-8");
-        let verdicts: Vec<_> = text.lines().map(|line| serde_json::from_str(line).expect("an answer")).collect();
+        assert!(output.status.success(), "{version}: the schema checker failed");
+        let text = String::from_utf8(output.stdout).expect("the output is UTF-8");
+        let verdicts: Vec<_> = text.lines().map(|line| serde_json::from_str(line).expect("a JSON line")).collect();
         assert_eq!(verdicts.len(), manifests.len(), "{version}");
         (version, verdicts)
     });

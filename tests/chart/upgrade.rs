@@ -44,7 +44,7 @@ fn manifest() -> String {
 /// Renders the current chart with the same values.
 fn render_current() -> Objects {
     let manifest = chart::template(&values(), &["--namespace", NAMESPACE, "--no-hooks"]);
-    Objects::new(chart::parse(&manifest.unwrap_or_else(|error| panic!("the values are refused: {error}"))))
+    Objects::new(chart::parse(&manifest.unwrap_or_else(|error| panic!("the values are rejected: {error}"))))
 }
 
 /// Returns a Deployment's pod template without the fields that can differ.
@@ -71,7 +71,7 @@ fn upgrade_keeps_objects_and_pod_templates() {
     for old in before.of_kind("Deployment") {
         let new = after.get("Deployment", old["metadata"]["name"].as_str().expect("a name"));
         assert_eq!(new["spec"]["selector"], old["spec"]["selector"], "a Deployment's selector is immutable");
-        assert_eq!(template(new), template(old), "see ALLOWED_CHANGES");
+        assert_eq!(template(new), template(old), "the pod template changed; see ALLOWED_CHANGES");
         compared += 1;
     }
     assert_eq!(compared, 2);
@@ -98,7 +98,7 @@ async fn deployments(ns: &Namespace) -> anyhow::Result<Vec<Value>> {
     let text = ns.cluster().kubectl(["get", "deployments", "-n", NAMESPACE, "-o", "json"]).ok().await?;
     let list: Value = serde_json::from_str(&text)?;
     let items = list["items"].as_array().cloned().unwrap_or_default();
-    ensure!(items.len() == 2, "{} Deployments", items.len());
+    ensure!(items.len() == 2, "expected 2 Deployments, found {}", items.len());
     Ok(items)
 }
 
@@ -108,7 +108,7 @@ async fn revisions(ns: &Namespace) -> anyhow::Result<Vec<String>> {
         let mut revisions = Vec::new();
         for deployment in deployments(ns).await? {
             let (seen, meant) = (&deployment["status"]["observedGeneration"], &deployment["metadata"]["generation"]);
-            ensure!(seen == meant, "generation {seen} of {meant}");
+            ensure!(seen == meant, "observed generation is {seen}, expected {meant}");
             let revision = &deployment["metadata"]["annotations"]["deployment.kubernetes.io/revision"];
             revisions.push(revision.as_str().context("no revision yet")?.to_owned());
         }

@@ -75,7 +75,7 @@ fn alert_table_matches_the_rules() {
     for alert in alerts(&rules(&json!({}))) {
         let name = name(&alert);
         let row = page.lines().find(|line| line.starts_with(&format!("| [{name}](#{}) |", name.to_lowercase())));
-        let row = row.unwrap_or_else(|| panic!("no row of {name}"));
+        let row = row.unwrap_or_else(|| panic!("the alert table has no row for {name}"));
         let columns: Vec<&str> = row.trim_matches('|').split('|').map(str::trim).collect();
         let lasting = alert["for"].as_str().unwrap_or("");
         let [_, severity, shown, _] = columns[..] else { panic!("{row}") };
@@ -94,8 +94,8 @@ fn documented_command_prints_the_rule_file() {
     let words: Vec<&str> = ["template", "belay", chart].into_iter().chain(arguments.split(' ')).collect();
     let output = chart::helm(&words, &json!({}));
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let object = chart::parse(std::str::from_utf8(&output.stdout).expect("it is UTF-8")).remove(0);
-    assert_eq!(object["spec"], rules(&json!({})), "the rule file of the Helm release belay in belay-system");
+    let object = chart::parse(std::str::from_utf8(&output.stdout).expect("the manifest is UTF-8")).remove(0);
+    assert_eq!(object["spec"], rules(&json!({})), "expected the rule file of the Helm release belay in belay-system");
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn alerts_can_be_disabled_and_overridden() {
     })));
     assert_eq!(changed.len(), all.len() - 1);
     assert!(changed.iter().all(|alert| name(alert) != "BelayHintConflict"));
-    let find = |wanted: &str| changed.iter().find(|alert| name(alert) == wanted).expect("it is there");
+    let find = |wanted: &str| changed.iter().find(|alert| name(alert) == wanted).expect("the alert exists");
     let stood_down = find("BelayStoodDown");
     assert_eq!((&stood_down["for"], &stood_down["labels"]["severity"]), (&json!("3h"), &json!("page")));
     assert_eq!(stood_down["annotations"]["runbook_url"], "https://wiki.example.com/belay#belaystooddown");

@@ -22,7 +22,7 @@ fn panels(dashboard: &Value) -> Vec<&Value> {
 
 /// Returns a panel's expressions as Prometheus receives them.
 fn expressions(panel: &Value) -> Vec<String> {
-    let targets = panel["targets"].as_array().unwrap_or_else(|| panic!("{} asks nothing", panel["title"]));
+    let targets = panel["targets"].as_array().unwrap_or_else(|| panic!("{} has no queries", panel["title"]));
     let texts = targets.iter().map(|target| target["expr"].as_str().expect("a target has an expression"));
     texts.map(|text| text.replace(RATE_INTERVAL.0, RATE_INTERVAL.1)).collect()
 }
@@ -40,7 +40,7 @@ fn expressions_parse_and_cover_every_metric() {
     for (expression, selectors) in expressions.iter().zip(&answer.asked) {
         for selector in selectors.iter().filter(|selector| selector.metric.starts_with("belay_")) {
             let chosen = ["namespace", "job"].iter().all(|label| selector.labels.iter().any(|one| one == label));
-            assert!(chosen, "{expression} does not choose {} by the variables", selector.metric);
+            assert!(chosen, "{expression} does not filter {} by namespace and job", selector.metric);
         }
     }
 
@@ -59,8 +59,8 @@ fn api_server_panels_show_the_first_increment() {
         ("Failed open", "apiserver_admission_webhook_fail_open_count"),
         ("Failed closed", "apiserver_admission_webhook_rejection_count"),
     ] {
-        let panel = panels(&dashboard).into_iter().find(|panel| panel["title"] == title).expect("it is there");
-        let [expression] = &expressions(panel)[..] else { panic!("{title} asks more than one thing") };
+        let panel = panels(&dashboard).into_iter().find(|panel| panel["title"] == title).expect("the panel exists");
+        let [expression] = &expressions(panel)[..] else { panic!("{title} should have exactly one query") };
         let alert = |values: &str, up: &str| {
             let rule = json!({ "alert": "Shown", "expr": format!("{expression} == 2") });
             let labels = r#"{job="apiserver",instance="a",name="eviction.hold.belay.dev",error_type="timeout"}"#;
@@ -91,7 +91,7 @@ fn panels_are_complete_and_do_not_overlap() {
         assert!(place("x") + place("w") <= 24, "{title} is wider than the page");
         for x in place("x")..place("x") + place("w") {
             for y in place("y")..place("y") + place("h") {
-                assert!(taken.insert((x, y)), "{title} lies on another panel");
+                assert!(taken.insert((x, y)), "{title} overlaps another panel");
             }
         }
     }

@@ -18,7 +18,7 @@ fn service_monitor_scrapes_both_components() {
         .of_kind("Service")
         .filter(|service| selects(&monitor["spec"]["selector"]["matchLabels"], &service["metadata"]["labels"]))
         .collect();
-    assert_eq!(found.len(), 1, "the webhook's own Service has no metrics");
+    assert_eq!(found.len(), 1, "the ServiceMonitor should select only the metrics Service");
     let service = &found[0]["spec"];
     assert_eq!(service["clusterIP"], "None");
     assert_eq!(monitor["spec"]["endpoints"][0]["port"], service["ports"][0]["name"]);
@@ -53,7 +53,7 @@ fn both_monitors_use_the_same_scrape_settings() {
     assert_eq!(pods["podTargetLabels"], services["podTargetLabels"]);
     let without_port = |endpoints: &Value| {
         let mut endpoint = endpoints[0].clone();
-        endpoint.as_object_mut().expect("an endpoint").remove("port").expect("it has a port");
+        endpoint.as_object_mut().expect("an endpoint").remove("port").expect("the endpoint has a port");
         endpoint
     };
     assert_eq!(without_port(&pods["podMetricsEndpoints"]), without_port(&services["endpoints"]));

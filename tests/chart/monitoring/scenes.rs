@@ -95,7 +95,8 @@ fn firing(alert: &'static str, says: &'static [&'static str], metric: &str, labe
     Firing { alert, series: vec![series(metric, labels, values)], says }
 }
 
-/// Returns the series of a certificate with a lifetime of `lives` hours, of which `left` remain at the end.
+/// Returns the series of a certificate that is valid for `lifetime_hours`, of which `remaining_hours` remain at the end
+/// of the scene.
 fn certificate(role: &str, lives: i64, left: i64) -> [String; 2] {
     let labels = format!(r#"pod="some-pod",role="{role}""#);
     let end = i64::from(END) + left * 3600;
@@ -281,7 +282,7 @@ fn each_scene_fires_only_its_alert() {
     }
     let tried: BTreeSet<&str> = cases.iter().map(|case| case.alert).collect();
     let all = alerts(&rules);
-    assert_eq!(tried, all.iter().map(name).collect(), "every alert is seen to fire");
+    assert_eq!(tried, all.iter().map(name).collect(), "every alert needs a scene in which it fires");
 }
 
 /// Runs each scene alongside a healthy cluster, distinguished by the `cluster` label.
@@ -311,7 +312,7 @@ fn group_by_separates_clusters() {
         let fired = answer.firing[number].iter();
         fired.map(|alert| (alert.name.as_str(), alert.labels.get("cluster").map_or("", String::as_str))).collect()
     };
-    assert_eq!(firing(0), [], "two clusters without trouble");
+    assert_eq!(firing(0), [], "no alert should fire for two healthy clusters");
     for (number, case) in cases.iter().enumerate() {
         assert_eq!(firing(number + 1), [(case.alert, "troubled")], "{:?}", case.series);
     }
@@ -380,7 +381,7 @@ fn no_alert_fires_on_harmless_scenes() {
                 series("belay_probe_last_reached_timestamp_seconds", r#"pod="webhook-1""#, "0x130"),
             ],
         ),
-        ("a watch that fails for a moment", one("belay_watch_failing", r#"kind="pods""#, "0x125 1x5")),
+        ("a watch that fails briefly", one("belay_watch_failing", r#"kind="pods""#, "0x125 1x5")),
         (
             "holds, which are intended rejections",
             one(
@@ -398,25 +399,25 @@ fn no_alert_fires_on_harmless_scenes() {
             one("apiserver_admission_webhook_fail_open_count", r#"name="eviction.hold.belay.dev""#, "0x5 9x125"),
         ),
         (
-            "a pod that was missed while replicas changed",
+            "a single binding call that failed open, as during a webhook rollout",
             one("apiserver_admission_webhook_fail_open_count", r#"name="binding.cost.belay.dev""#, "0x125 1x5"),
         ),
-        ("conflicts of versions", one("belay_writes_total", r#"kind="Deployment",result="Conflict""#, "0+1x130")),
+        ("write conflicts", one("belay_writes_total", r#"kind="Deployment",result="Conflict""#, "0+1x130")),
         ("a handover that succeeds", one("belay_handovers_total", r#"outcome="HandedOver""#, "0+1x130")),
-        ("a failure of this morning", one("belay_handovers_total", r#"outcome="Failed""#, "4x130")),
-        ("a body that is no review", one("belay_webhook_requests_unserved_total", r#"reason="TooLarge""#, "0+1x130")),
+        ("handovers that failed hours ago", one("belay_handovers_total", r#"outcome="Failed""#, "4x130")),
+        ("oversized request bodies", one("belay_webhook_requests_unserved_total", r#"reason="TooLarge""#, "0+1x130")),
         ("a scanner's handshakes", one("belay_webhook_handshake_failures_total", r#"reason="Protocol""#, "0+1x130")),
         ("certificates that are renewed in time", renewed((7 * 24 + 1, 50), (365 * 24, 100 * 24))),
-        ("a day's certificate and a month's authority, a third of whose life is left", renewed((24, 8), (720, 240))),
-        ("an authority of ten years, of which two months are left", renewed((2160, 720), (87600, 60 * 24))),
+        ("a 1-day certificate and a 30-day CA with a third of their lifetime left", renewed((24, 8), (720, 240))),
+        ("a 10-year CA with two months left", renewed((2160, 720), (87600, 60 * 24))),
         (
-            "costs left to another controller for ten minutes",
+            "deletion cost writes that are paused for ten minutes",
             one("belay_deletion_cost_stood_down", r#"pod="controller-1",kind="Node""#, "0x110 3x20"),
         ),
     ];
     quiet.extend(scrape_gaps());
     let mut scenes: Vec<Value> = quiet.iter().map(|(_, series)| scene(series)).collect();
-    // Every failure in another Helm release must not fire this release's alerts.
+    // No failure in another Helm release should fire this release's alerts.
     let elsewhere = counters().into_iter().chain(gauges()).flat_map(|case| case.series);
     let elsewhere = elsewhere.filter(|series| series.contains("namespace="));
     let elsewhere: BTreeSet<String> = elsewhere
@@ -430,7 +431,7 @@ fn no_alert_fires_on_harmless_scenes() {
     scenes.push(json!({ "series": both, "minutes": MINUTES }));
 
     let answer = prometheus(&rules(&json!({})), &[], &scenes);
-    let names = quiet.iter().map(|(name, _)| *name).chain(["the trouble of another release"]);
+    let names = quiet.iter().map(|(name, _)| *name).chain(["failures in another Helm release"]);
     for (name, fired) in names.zip(&answer.firing) {
         let fired: Vec<&str> = fired.iter().map(|alert| alert.name.as_str()).collect();
         assert_eq!(fired, [] as [&str; 0], "{name}");
