@@ -46,7 +46,7 @@ fn text_reports_worst_result_and_replicas() {
             "one of several is refused",
             vec![reached("a"), refused()],
             FAILED,
-            "Webhook: unknown\n  the API server refuses the probe: HTTP 403: no such right\n\
+            "Webhook: unknown\n  the API server rejected the probe request: HTTP 403: no such right\n\
              2 attempts: 1 Reached, 1 Refused\nAnswered by:\n  a, once\n"
                 .to_owned(),
         ),

@@ -37,12 +37,15 @@ fn expected(case: &Value) -> (&'static [&'static str], &'static str) {
         ("skip", _) | ("drain", "DaemonSet") => (&["Ignored"], ""),
         ("drain" | "undefined", _) => (&["Goes"], ""),
         ("wait", _) => (&["Stays"], "on-completion"),
-        ("block", "ReplicaCount") => (&["Stays"], "is not found"),
-        ("block", "Replicated") => (&["Stays"], "again"),
+        ("block", "ReplicaCount") => (&["Stays"], "was not found"),
+        ("block", "Replicated") if case["pod"]["metadata"]["ownerReferences"][0].is_null() => {
+            (&["Stays"], "no controller")
+        }
+        ("block", "Replicated") => (&["Stays"], "custom kind"),
         ("block", "System") => (&["Stays"], "kube-system"),
         ("block", "NotSafeToEvict") => (&["Stays"], "\"false\""),
-        ("block", "LocalStorage") => (&["Stays"], "its volume"),
-        ("block", "PDB") => (&["Stays"], "allows no disruption"),
+        ("block", "LocalStorage") => (&["Stays"], "uses local storage"),
+        ("block", "PDB") => (&["Stays"], "allows 0 disruptions"),
         other => panic!("{other:?}"),
     }
 }

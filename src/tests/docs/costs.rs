@@ -11,7 +11,7 @@ use super::{assert_documented, read};
 const CONCEPT_PAGE: &str = "docs/concepts/ranking.md";
 const ANNOTATIONS_PAGE: &str = "docs/reference/annotations.md";
 
-const ENCODING_SOURCE: &str = "crates/decide/src/cost/code.rs";
+const ENCODING_SOURCE: &str = "crates/decide/src/cost/encoding.rs";
 const ORDER_SOURCE: &str = "crates/decide/src/cost/order.rs";
 const OTHER_WRITERS_SOURCE: &str = "crates/decide/src/cost/cluster/other_writers.rs";
 const OWNERSHIP_SOURCE: &str = "crates/decide/src/ownership.rs";
@@ -60,7 +60,7 @@ fn every_node_group_is_documented() {
 
 #[test]
 fn ranking_page_matches_the_constants() {
-    assert_source_contains(ENCODING_SOURCE, "const TALL: i32 = BOUND - (1 << 17);");
+    assert_source_contains(ENCODING_SOURCE, "const TALL: i32 = MAX_COST_MAGNITUDE - (1 << 17);");
     assert_source_contains(ORDER_SOURCE, "1 + pods / 8");
     let tiers = (i64::from(MAX_COST_MAGNITUDE) - (1 << 17)) / constant(ENCODING_SOURCE, "RANKS") - 1;
     let read_timeout_millis = constant("crates/cluster/src/live/pods.rs", "READ_TIMEOUT");
@@ -68,8 +68,8 @@ fn ranking_page_matches_the_constants() {
         "a tolerance of one pod, plus one for every eight pods".to_owned(),
         format!("more than {tiers} pods in one topology domain"),
         format!("more than a {} of the positions", ordinal(constant(ORDER_SOURCE, "RESERVE"))),
-        format!("the costs of {} pods within", cardinal(constant(OTHER_WRITERS_SOURCE, "PODS"))),
-        format!("up to {} times the initial period", 1 << constant(OTHER_WRITERS_SOURCE, "MOST_DOUBLINGS")),
+        format!("the costs of {} pods within", cardinal(constant(OTHER_WRITERS_SOURCE, "MIN_PODS"))),
+        format!("up to {} times the initial period", 1 << constant(OTHER_WRITERS_SOURCE, "MAX_DOUBLINGS")),
         format!("within 0.{} seconds", read_timeout_millis / 100),
     ];
     assert_phrases(CONCEPT_PAGE, &phrases);
@@ -80,7 +80,7 @@ fn ranking_page_matches_the_constants() {
 
 #[test]
 fn annotations_page_matches_the_constants() {
-    assert_source_contains(OWNERSHIP_SOURCE, "REMOVED_WITHIN: SignedDuration = SignedDuration::from_hours(1);");
+    assert_source_contains(OWNERSHIP_SOURCE, "REMOVAL_WINDOW: SignedDuration = SignedDuration::from_hours(1);");
     let ranks = constant(ENCODING_SOURCE, "RANKS");
     let phrases = [
         format!("within ±{MAX_COST_MAGNITUDE} (2^20)"),
@@ -88,7 +88,7 @@ fn annotations_page_matches_the_constants() {
         format!("between -{ranks} and 0"),
         format!("`rank - tier * {ranks}`"),
         format!("normally {} apart", constant("crates/decide/src/cost/number.rs", "STEP")),
-        format!("the {} removal within an hour", ordinal(constant(OWNERSHIP_SOURCE, "REMOVALS"))),
+        format!("the {} removal within an hour", ordinal(constant(OWNERSHIP_SOURCE, "REMOVAL_LIMIT"))),
     ];
     assert_phrases(ANNOTATIONS_PAGE, &phrases);
     assert_documented(ANNOTATIONS_PAGE, std::iter::once(node_pool::KARPENTER).chain(node_pool::GROUPS));

@@ -46,34 +46,42 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: Which nodes could go now, what that would save, and why not the others.
+        description: >-
+          ConsolidationPlan reports which nodes can be removed, how much that would save,
+          and what blocks the other nodes. Belay maintains a single ConsolidationPlan
+          named cluster when consolidation.mode is Advise or Execute. It has a status but no
+          spec.
         properties:
           status:
-            description: The plan, and what is done about it.
+            description: >-
+              The most recent consolidation plan and, in Execute mode, the progress of the
+              command being executed.
             properties:
               command:
-                description: The winner; left out where nothing can go.
+                description: "Best command: a set of nodes to remove, with at most one replacement node. Omitted if no node can be removed."
                 nullable: true
                 properties:
                   decision:
-                    description: "`Delete` or `Replace`."
+                    description: "`Delete` if the nodes are removed without a replacement, or `Replace` if a new node is launched first."
                     type: string
                   lane:
-                    description: The lane that found it.
+                    description: Name of the lane (group of candidate nodes) in which the command was found.
                     type: string
                   moves:
-                    description: Where their pods go.
+                    description: Pods on the removed nodes, and where the simulation placed them.
                     items:
-                      description: A pod that moves.
+                      description: A pod that has to move to another node.
                       properties:
                         from:
-                          description: Its node.
+                          description: Node that the pod currently runs on.
                           type: string
                         pod:
-                          description: "`NAMESPACE/NAME`."
+                          description: Pod, as `NAMESPACE/NAME`.
                           type: string
                         to:
-                          description: The node that takes it, or `POOL (new 1)`.
+                          description: >-
+                            Node on which the simulation placed the pod. The replacement node is written as
+                            `POOL (new 1)`.
                           type: string
                       required:
                       - from
@@ -82,34 +90,34 @@ spec:
                       type: object
                     type: array
                   nodePools:
-                    description: The pools of these nodes.
+                    description: NodePools or node groups of the nodes to remove.
                     items:
                       type: string
                     type: array
                   nodes:
-                    description: By name.
+                    description: Sorted names of the nodes to remove.
                     items:
                       type: string
                     type: array
                   replacement:
-                    description: What replaces them.
+                    description: Node to launch as a replacement. Omitted if the pods fit on existing nodes.
                     nullable: true
                     properties:
                       capacityTypes:
-                        description: As what it can be had.
+                        description: Capacity types the replacement node can use, such as `spot` or `on-demand`.
                         items:
                           type: string
                         type: array
                       instanceTypes:
-                        description: All types that would do, the cheapest first.
+                        description: Instance types the replacement node can use, cheapest first.
                         items:
                           type: string
                         type: array
                       nodePool:
-                        description: Its pool.
+                        description: Pool in which the replacement node is launched.
                         type: string
                       zones:
-                        description: Where it can be.
+                        description: Zones in which the replacement node can be launched.
                         items:
                           type: string
                         type: array
@@ -120,7 +128,9 @@ spec:
                     - zones
                     type: object
                   savingsPerHour:
-                    description: Left out where a price is not known.
+                    description: >-
+                      Hourly savings, as a decimal number in the currency of the prices. Omitted if a
+                      price is unknown.
                     nullable: true
                     type: string
                 required:
@@ -131,27 +141,29 @@ spec:
                 - nodes
                 type: object
               diagnosis:
-                description: What to change first if more should go.
+                description: >-
+                  Warnings about the plan, and suggested changes that would allow more nodes to
+                  be removed.
                 items:
                   type: string
                 type: array
               excluded:
-                description: Every node that is no candidate, with the first reason.
+                description: Nodes that are not candidates for removal, each with the first reason found.
                 items:
-                  description: A node that is no candidate.
+                  description: A node that is not a candidate for removal.
                   properties:
                     message:
-                      description: The same in a sentence.
+                      description: Human-readable explanation of the reason.
                       type: string
                     node:
-                      description: Its name.
+                      description: Name of the node.
                       type: string
                     nodePool:
-                      description: Its pool.
+                      description: NodePool or node group of the node. Omitted if it has none.
                       nullable: true
                       type: string
                     reason:
-                      description: The first reason.
+                      description: First reason found for excluding the node, such as `DoNotDisrupt`.
                       type: string
                   required:
                   - message
@@ -160,23 +172,27 @@ spec:
                   type: object
                 type: array
               execution:
-                description: What is being carried out, and how to stop it.
+                description: |-
+                  The command that Belay is executing. Unset if no command is in progress. To cancel the command before the
+                  Deleting step, annotate one of its nodes with karpenter.sh/do-not-disrupt=true.
                 nullable: true
                 properties:
                   message:
-                    description: The same in a sentence.
+                    description: Human-readable description of the current step.
                     type: string
                   nodeClaims:
                     default: []
-                    description: The NodeClaims of these nodes, in the same order.
+                    description: NodeClaims of the nodes that the command removes, in the same order as `nodes`.
                     items:
-                      description: The NodeClaim of a node that goes.
+                      description: The NodeClaim of a node that the command removes.
                       properties:
                         name:
-                          description: Its name.
+                          description: Name of the NodeClaim.
                           type: string
                         uid:
-                          description: "Its UID: a successor of the same name is not deleted."
+                          description: >-
+                            UID of the NodeClaim. Belay does not delete a NodeClaim that has the same name
+                            but a different UID.
                           type: string
                       required:
                       - name
@@ -185,46 +201,53 @@ spec:
                     type: array
                   nodePools:
                     default: []
-                    description: Their pools.
+                    description: Names of the NodePools of the nodes that the command removes.
                     items:
                       type: string
                     type: array
                   nodes:
                     default: []
-                    description: The nodes that go.
+                    description: Names of the nodes that the command removes.
                     items:
                       type: string
                     type: array
                   replacement:
-                    description: The node that comes.
+                    description: >-
+                      The node that Belay launches to replace the removed nodes. Unset if the command
+                      needs no new node.
                     nullable: true
                     properties:
                       nodeClaim:
-                        description: The name of its NodeClaim.
+                        description: Name of the replacement node's NodeClaim.
                         type: string
                       nodePool:
-                        description: Its pool.
+                        description: Name of the replacement node's NodePool.
                         type: string
                     required:
                     - nodeClaim
                     - nodePool
                     type: object
                   since:
-                    description: When the step began.
+                    description: Time when the current step started.
                     format: date-time
                     type: string
                   step:
-                    description: "How far it is: Tainting, Validating, Launching, Deleting or Withdrawing."
+                    description: |-
+                      Current step of the command. Tainting: Belay is tainting the nodes. Validating: Belay is about to recheck a
+                      command that needs no replacement node. Launching: Belay is waiting for the replacement node. Deleting: Belay is
+                      deleting the NodeClaims, and Karpenter drains the nodes. Withdrawing: Belay is undoing the command.
                     type: string
                   withdrawal:
-                    description: Why the command is undone.
+                    description: Why Belay is undoing the command. Unset unless the command is being withdrawn.
                     nullable: true
                     properties:
                       message:
-                        description: In a sentence.
+                        description: Human-readable explanation of why the command is being undone.
                         type: string
                       reason:
-                        description: In a word.
+                        description: >-
+                          CamelCase identifier for why the command is being undone, such as NoBudget,
+                          ReplacementFailed or TimedOut.
                         type: string
                     required:
                     - message
@@ -236,32 +259,36 @@ spec:
                 - step
                 type: object
               exhausted:
-                description: Every lane was searched to its end, and no budget cut it.
+                description: Whether the search finished in every lane and no disruption budget limited it.
                 type: boolean
               further:
-                description: Commands that stay valid after it, in order.
+                description: >-
+                  Additional commands that remain valid after the best command, in execution
+                  order.
                 items:
-                  description: Nodes that can go together.
+                  description: A set of nodes that can be removed together, with at most one replacement node.
                   properties:
                     decision:
-                      description: "`Delete` or `Replace`."
+                      description: "`Delete` if the nodes are removed without a replacement, or `Replace` if a new node is launched first."
                       type: string
                     lane:
-                      description: The lane that found it.
+                      description: Name of the lane (group of candidate nodes) in which the command was found.
                       type: string
                     moves:
-                      description: Where their pods go.
+                      description: Pods on the removed nodes, and where the simulation placed them.
                       items:
-                        description: A pod that moves.
+                        description: A pod that has to move to another node.
                         properties:
                           from:
-                            description: Its node.
+                            description: Node that the pod currently runs on.
                             type: string
                           pod:
-                            description: "`NAMESPACE/NAME`."
+                            description: Pod, as `NAMESPACE/NAME`.
                             type: string
                           to:
-                            description: The node that takes it, or `POOL (new 1)`.
+                            description: >-
+                              Node on which the simulation placed the pod. The replacement node is written as
+                              `POOL (new 1)`.
                             type: string
                         required:
                         - from
@@ -270,34 +297,34 @@ spec:
                         type: object
                       type: array
                     nodePools:
-                      description: The pools of these nodes.
+                      description: NodePools or node groups of the nodes to remove.
                       items:
                         type: string
                       type: array
                     nodes:
-                      description: By name.
+                      description: Sorted names of the nodes to remove.
                       items:
                         type: string
                       type: array
                     replacement:
-                      description: What replaces them.
+                      description: Node to launch as a replacement. Omitted if the pods fit on existing nodes.
                       nullable: true
                       properties:
                         capacityTypes:
-                          description: As what it can be had.
+                          description: Capacity types the replacement node can use, such as `spot` or `on-demand`.
                           items:
                             type: string
                           type: array
                         instanceTypes:
-                          description: All types that would do, the cheapest first.
+                          description: Instance types the replacement node can use, cheapest first.
                           items:
                             type: string
                           type: array
                         nodePool:
-                          description: Its pool.
+                          description: Pool in which the replacement node is launched.
                           type: string
                         zones:
-                          description: Where it can be.
+                          description: Zones in which the replacement node can be launched.
                           items:
                             type: string
                           type: array
@@ -308,7 +335,9 @@ spec:
                       - zones
                       type: object
                     savingsPerHour:
-                      description: Left out where a price is not known.
+                      description: >-
+                        Hourly savings, as a decimal number in the currency of the prices. Omitted if a
+                        price is unknown.
                       nullable: true
                       type: string
                   required:
@@ -320,18 +349,18 @@ spec:
                   type: object
                 type: array
               keptBy:
-                description: Pools of which nothing can go, for one pod or one budget.
+                description: Pools in which no node can be removed because of a single pod or budget.
                 items:
-                  description: The one pod or budget for which nothing of a pool can go.
+                  description: A single pod, annotation or budget that blocks all node removals in a pool.
                   properties:
                     by:
-                      description: What keeps it, such as `the pod ci/build-7`.
+                      description: Object that blocks the removals, such as `the pod ci/build-7`.
                       type: string
                     message:
-                      description: How.
+                      description: Human-readable explanation of how the object blocks the removals.
                       type: string
                     nodePool:
-                      description: The pool.
+                      description: Name of the NodePool or node group.
                       type: string
                   required:
                   - by
@@ -340,19 +369,27 @@ spec:
                   type: object
                 type: array
               lanes:
-                description: What was searched.
+                description: >-
+                  Search results for each lane. A lane is a group of candidate nodes that is
+                  searched separately.
                 items:
-                  description: A lane.
+                  description: >-
+                    Search result for one lane, which is a group of candidate nodes that is
+                    searched separately.
                   properties:
                     budget:
-                      description: How many of them the budgets let go together.
+                      description: >-
+                        Limit that the disruption budgets set for the lane. Omitted if no budget
+                        applies.
                       nullable: true
                       properties:
                         because:
-                          description: The arithmetic.
+                          description: Human-readable explanation of how the limit was computed.
                           type: string
                         left:
-                          description: So many.
+                          description: >-
+                            Number of candidate nodes that the disruption budgets allow to be removed
+                            together.
                           format: int64
                           minimum: 0.0
                           type: integer
@@ -361,32 +398,34 @@ spec:
                       - left
                       type: object
                     candidates:
-                      description: How many nodes may go at all.
+                      description: Number of nodes in the lane that are candidates for removal.
                       format: int64
                       minimum: 0.0
                       type: integer
                     name:
-                      description: Such as `NodePool/general`.
+                      description: Name of the lane, such as `Cluster` or `NodePool/general`.
                       type: string
                     obstacles:
-                      description: What made sets fail, the smallest sets first.
+                      description: Reasons why sets of nodes cannot be removed, smallest sets first.
                       items:
-                        description: What made a set fail.
+                        description: Reason why a set of nodes cannot be removed.
                         properties:
                           message:
-                            description: The same in a sentence.
+                            description: Human-readable explanation of the reason.
                             type: string
                           nodes:
-                            description: The set.
+                            description: Names of the nodes whose removal was simulated.
                             items:
                               type: string
                             type: array
                           pod:
-                            description: The first pod that had no place; left out where all had one.
+                            description: >-
+                              First pod that could not be rescheduled, as `NAMESPACE/NAME`. Omitted if no
+                              single pod is the cause.
                             nullable: true
                             type: string
                           reason:
-                            description: Why.
+                            description: Machine-readable reason, such as `Resources` or `NotCheaper`.
                             type: string
                         required:
                         - message
@@ -395,12 +434,12 @@ spec:
                         type: object
                       type: array
                     obstaclesLeftOut:
-                      description: How many more there were, of which nothing is told.
+                      description: Number of additional obstacles that are not listed.
                       format: int64
                       minimum: 0.0
                       type: integer
                     result:
-                      description: What came of it.
+                      description: Outcome of the search in this lane.
                       enum:
                       - Found
                       - NothingFound
@@ -410,10 +449,10 @@ spec:
                       - NotVisited
                       type: string
                     searchedToEnd:
-                      description: No set was left when time was up.
+                      description: Whether the search of this lane finished within the time limit.
                       type: boolean
                     sets:
-                      description: How many sets were simulated.
+                      description: Number of node sets whose removal was simulated.
                       format: int64
                       minimum: 0.0
                       type: integer
@@ -428,48 +467,50 @@ spec:
                   type: object
                 type: array
               leftOut:
-                description: >-
-                  How many entries are left out so that the object stays small; `belay plan -o
-                  json` has all.
+                description: |-
+                  Number of entries omitted from each list to limit the size of this object. Unset if nothing was omitted. Run
+                  `belay plan -o json` for the full plan.
                 nullable: true
                 properties:
                   diagnosis:
-                    description: Of `diagnosis`.
+                    description: Number of entries omitted from `status.diagnosis`.
                     format: int64
                     minimum: 0.0
                     type: integer
                   excluded:
-                    description: Of `excluded`.
+                    description: Number of entries omitted from `status.excluded`.
                     format: int64
                     minimum: 0.0
                     type: integer
                   further:
-                    description: Of `further`.
+                    description: Number of commands omitted from `status.further`.
                     format: int64
                     minimum: 0.0
                     type: integer
                   instanceTypes:
-                    description: Of the `instanceTypes` of their replacements.
+                    description: >-
+                      Number of entries omitted from `instanceTypes`, summed over the replacement
+                      nodes of the listed commands.
                     format: int64
                     minimum: 0.0
                     type: integer
                   keptBy:
-                    description: Of `keptBy`.
+                    description: Number of entries omitted from `status.keptBy`.
                     format: int64
                     minimum: 0.0
                     type: integer
                   lanes:
-                    description: Of `lanes`.
+                    description: Number of entries omitted from `status.lanes`.
                     format: int64
                     minimum: 0.0
                     type: integer
                   moves:
-                    description: Of the `moves` of the commands that are there.
+                    description: Number of entries omitted from `moves`, summed over the listed commands.
                     format: int64
                     minimum: 0.0
                     type: integer
                   nodes:
-                    description: Of the `nodes` of the commands that are there.
+                    description: Number of entries omitted from `nodes`, summed over the listed commands.
                     format: int64
                     minimum: 0.0
                     type: integer
@@ -484,18 +525,24 @@ spec:
                 - nodes
                 type: object
               plannedFor:
-                description: The moment for which it was made.
+                description: Time for which the plan was computed.
                 type: string
               refused:
-                description: Pools that are named for Execute and do not allow it.
+                description: |-
+                  NodePools that are listed in consolidation.executeNodePools but whose configuration does not allow Belay to
+                  remove nodes.
                 items:
-                  description: A pool that is named for Execute and does not allow it.
+                  description: |-
+                    A NodePool that is listed in consolidation.executeNodePools but whose configuration does not allow Belay to remove
+                    nodes.
                   properties:
                     message:
-                      description: Why, with the line of YAML that would allow it.
+                      description: >-
+                        Why Belay does not remove nodes in this NodePool, and the YAML to add to the
+                        NodePool to allow it.
                       type: string
                     nodePool:
-                      description: The pool.
+                      description: Name of the NodePool.
                       type: string
                   required:
                   - message
@@ -503,30 +550,32 @@ spec:
                   type: object
                 type: array
               total:
-                description: The winner and the further commands together.
+                description: Totals across `command` and all commands in `further`.
                 properties:
                   nodes:
-                    description: So many nodes.
+                    description: Number of nodes that the plan's commands would remove.
                     format: int64
                     minimum: 0.0
                     type: integer
                   savingsPerHour:
-                    description: Left out where a price is not known.
+                    description: >-
+                      Estimated savings per hour if all of the plan's commands were executed. Unset
+                      if a required price is unknown.
                     nullable: true
                     type: string
                 required:
                 - nodes
                 type: object
               unread:
-                description: Kinds that the answer hangs on and of which nothing was read.
+                description: Kinds that affect the plan but were not read.
                 items:
-                  description: A kind that was not read.
+                  description: A kind of object that is missing from the input.
                   properties:
                     kind:
-                      description: The kind.
+                      description: Name of the missing kind, such as `StorageClass`.
                       type: string
                     message:
-                      description: What cannot be told without it.
+                      description: Effect of the missing kind on the result.
                       type: string
                   required:
                   - kind

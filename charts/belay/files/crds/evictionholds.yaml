@@ -52,75 +52,92 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: "One held eviction: what is awaited, and until when at the latest."
+        description: >-
+          EvictionHold records that Belay is delaying the eviction of a pod, what it is
+          waiting for, and the deadline. While a pod is held, Belay denies its eviction with
+          HTTP 429, which eviction clients retry. Belay creates, updates and deletes
+          EvictionHolds automatically.
         properties:
           spec:
-            description: "One held eviction: what is awaited, and until when at the latest."
+            description: >-
+              The held pod, the reason for the hold, and its deadline. Belay sets the spec
+              when the hold starts. It is immutable.
             properties:
               deadline:
-                description: When the victim is released at the latest.
+                description: |-
+                  Time when the hold expires and the eviction is allowed, even if Belay is still waiting. If status.deadline is
+                  set, that earlier time applies.
                 format: date-time
                 type: string
               evictor:
-                description: User name of who asked first.
+                description: >-
+                  User name of the client that first requested the eviction. Unset if it is
+                  unknown or no client requested one.
                 nullable: true
                 type: string
               reason:
-                description: Why it is held.
+                description: |-
+                  Why the pod is held. Handover: Belay is waiting for a replacement pod to become available. Busy: Belay is
+                  waiting for the pod's job to finish. Retire: the pod is idle, and Belay is deleting its owner so that the pod
+                  shuts down without accepting another job.
                 enum:
                 - Handover
                 - Busy
                 - Retire
                 type: string
               requestedAt:
-                description: When the eviction was first asked for.
+                description: Time when the hold started, usually when the eviction was first requested.
                 format: date-time
                 type: string
               trigger:
                 default: Eviction
-                description: What it began with.
+                description: |-
+                  What started the hold. Eviction: a client called the Eviction API. Doom: Belay detected that the pod's node is
+                  about to be removed. EvictionRequest: a lifecycle.k8s.io EvictionRequest targeted the pod.
                 enum:
                 - Eviction
                 - Doom
                 - EvictionRequest
                 type: string
               victim:
-                description: The pod whose eviction was asked for.
+                description: The pod whose eviction is held. It is in the same namespace as the EvictionHold.
                 properties:
                   name:
-                    description: Its name.
+                    description: Name of the held pod.
                     type: string
                   node:
-                    description: Its node.
+                    description: Name of the node that the held pod runs on.
                     nullable: true
                     type: string
                   templateHash:
-                    description: "Its label pod-template-hash: the revision that it belongs to."
+                    description: Value of the held pod's pod-template-hash label, which identifies its revision.
                     nullable: true
                     type: string
                   uid:
-                    description: Its UID.
+                    description: UID of the held pod.
                     type: string
                 required:
                 - name
                 - uid
                 type: object
               workload:
-                description: "What it belongs to: its Deployment, or the owner that tells whether it is busy."
+                description: |-
+                  The object that the held pod belongs to: its Deployment or Rollout for a handover, or the owner that its busy
+                  rule reads. Unset if the pod has no such object.
                 nullable: true
                 properties:
                   group:
-                    description: Its API group; absent for the core.
+                    description: API group of the workload. Unset for the core group.
                     nullable: true
                     type: string
                   kind:
-                    description: Its kind.
+                    description: Kind of the workload, such as Deployment.
                     type: string
                   name:
-                    description: Its name.
+                    description: Name of the workload.
                     type: string
                   uid:
-                    description: Its UID.
+                    description: UID of the workload.
                     type: string
                 required:
                 - kind
@@ -134,19 +151,24 @@ spec:
             - victim
             type: object
             x-kubernetes-validations:
-            - message: the spec of an EvictionHold never changes
+            - message: the spec of an EvictionHold is immutable
               rule: self == oldSelf
           status:
-            description: How far a hold is.
+            description: The progress of the hold and, after its release, the outcome.
             nullable: true
             properties:
               completedAt:
-                description: When the victim was gone and the workload whole again.
+                description: |-
+                  Time when the hold reached the Completed phase, usually because the pod no longer exists and its workload is
+                  fully available again. Belay deletes the EvictionHold after evictionHold.historyTTL.
                 format: date-time
                 nullable: true
                 type: string
               conditions:
-                description: "Released: the victim may go."
+                description: |-
+                  Conditions of the hold. Each is present only while its status is True. Released: the pod can be evicted.
+                  WriteRejected: the API server rejects the restart, the scale-up or the replacement pod. NodeRemovalCanceled: the
+                  pod's node is no longer being removed, so a later removal can start another handover.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -194,30 +216,37 @@ spec:
                   type: object
                 type: array
               deadline:
-                description: >-
-                  An earlier deadline than spec.deadline, where the node was seen to go at a time
-                  of its own.
+                description: |-
+                  A deadline that is earlier than spec.deadline and overrides it. Set if the node will terminate at a fixed time
+                  without waiting for its pods, such as after a spot interruption notice.
                 format: date-time
                 nullable: true
                 type: string
               fromRevision:
-                description: Revision of the Deployment just before its restart.
+                description: >-
+                  Revision of the Deployment immediately before Belay restarted it. Only set for
+                  Restart handovers.
                 format: int64
                 nullable: true
                 type: integer
               lastRequestedAt:
                 description: >-
-                  When its eviction was last asked for, as far as that is after requestedAt;
-                  noted once a minute at most.
+                  Time of the most recent eviction request after spec.requestedAt. Updated at
+                  most once per minute.
                 format: date-time
                 nullable: true
                 type: string
               message:
-                description: The same in a sentence.
+                description: Human-readable explanation of what the hold is waiting for or how it ended.
                 nullable: true
                 type: string
               outcome:
-                description: How a hold ended.
+                description: |-
+                  How the hold ended. Unset until the hold is released. HandedOver: a replacement pod is available, or a rollout is
+                  replacing the pod. NotNeeded: there was nothing left to wait for, for example because protection was disabled.
+                  VictimGone: another client removed the pod or its workload. Expired: the deadline passed. Failed: the rollout
+                  failed. Reverted: another client reverted Belay's change twice. Abandoned: eviction requests stopped before the
+                  new pod was available. JobEnded: the pod's job finished. Retired: the idle pod was removed through its owner.
                 enum:
                 - HandedOver
                 - NotNeeded
@@ -231,7 +260,10 @@ spec:
                 nullable: true
                 type: string
               phase:
-                description: The state of a hold.
+                description: |-
+                  Current phase of the hold. Unset or Pending: the hold is recorded, but the controller has not processed it yet.
+                  Active: the controller is waiting for the replacement pod, the job or the owner. Released: the pod can be evicted.
+                  Completed: the pod no longer exists, or its drain is over.
                 enum:
                 - Pending
                 - Active
@@ -240,23 +272,27 @@ spec:
                 nullable: true
                 type: string
               reason:
-                description: What it waits for or how it ended, in a word.
+                description: >-
+                  CamelCase identifier for what the hold is waiting for. After the hold is
+                  released, it equals status.outcome.
                 nullable: true
                 type: string
               releasedAt:
-                description: When the victim was released.
+                description: Time when the hold was released and Belay started to allow the pod's eviction.
                 format: date-time
                 nullable: true
                 type: string
               restartedAt:
-                description: When the Deployment was restarted for this victim.
+                description: |-
+                  Time when Belay started to replace the held pod: when it restarted the Deployment (Restart), or when it added
+                  surge replicas (Scale).
                 format: date-time
                 nullable: true
                 type: string
               revertedAt:
-                description: >-
-                  When somebody was seen to have taken the first try back; the second time ends
-                  the hold.
+                description: |-
+                  Time when Belay detected that another client, such as a GitOps tool, had reverted its change to the workload.
+                  Belay retries once. A second revert releases the hold with the outcome Reverted.
                 format: date-time
                 nullable: true
                 type: string

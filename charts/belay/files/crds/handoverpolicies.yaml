@@ -33,20 +33,23 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: Which workloads are handed over before their pods are evicted, and how.
+        description: >-
+          HandoverPolicy protects workloads in its namespace from downtime during node
+          drains. Belay delays the eviction of a protected pod until a replacement pod is
+          available. This process is called a handover.
         properties:
           spec:
             description: |-
-              Which workloads are handed over before their pods are evicted, and how.
+              The workloads to protect and how to replace their pods. Set exactly one of targetRef and selector.
 
-              An eviction of a pod of such a workload is refused (HTTP 429, which every drainer retries) while Belay makes
-              the Deployment roll out a replacement; it goes through when the replacement is available on a node that
-              stays, or when the deadline has passed.
+              Belay denies the eviction of a protected pod with HTTP 429, which eviction clients retry, and starts a replacement
+              pod. Belay allows the eviction when the replacement is available on a node that is not being removed, or when the
+              deadline passes.
             properties:
               fieldManager:
                 description: |-
-                  Field manager under which the pod template and the number of replicas are patched, for GitOps tools that strip
-                  what they do not know (Flux: flux-client-side-apply). Belay's own where absent.
+                  Field manager that Belay uses to patch the pod template and the replica count. Set it if a GitOps tool removes
+                  changes made by other field managers; for Flux, use flux-client-side-apply. Defaults to belay.
                 maxLength: 128
                 minLength: 1
                 nullable: true
@@ -54,17 +57,17 @@ spec:
               handover:
                 default: Restart
                 description: |-
-                  How the replacement is made to serve. Restart rolls the Deployment out once, as `kubectl rollout restart`
-                  does; it is for Deployments with one replica. Scale adds replicas for a while, by the Deployment or by the
-                  autoscaler that governs it; it is for Deployments that tolerate another copy.
+                  How Belay creates the replacement pod. Restart triggers one rollout, like `kubectl rollout restart`; use it for
+                  Deployments with one replica. Scale temporarily adds replicas, through the workload's autoscaler if it has one;
+                  use it for workloads that can run an extra replica.
                 enum:
                 - Restart
                 - Scale
                 type: string
               ignoreEvictors:
                 description: |-
-                  User names whose evictions pass unheld; a trailing * matches a prefix. For evictors that do not drain
-                  nodes, as the VPA updater.
+                  User names whose evictions are allowed without a handover. A trailing * matches a prefix. Use it for eviction
+                  clients that do not drain nodes, such as the Vertical Pod Autoscaler updater.
                 items:
                   type: string
                 maxItems: 64
@@ -72,23 +75,25 @@ spec:
               onFailure:
                 default: Release
                 description: |-
-                  What happens when no replacement came in time. Release lets the victim go; RollBack puts the pod template
-                  back first.
+                  What Belay does if no replacement pod becomes available in time. Release allows the eviction. RollBack first
+                  reverts Belay's change to the pod template and then allows the eviction.
                 enum:
                 - Release
                 - RollBack
                 type: string
               readinessDeadlineSeconds:
                 default: 600
-                description: >-
-                  A victim is held at most this long, in seconds; then it is released, whatever
-                  happened.
+                description: |-
+                  Maximum time in seconds that Belay holds an eviction. After this time the eviction is allowed, even if no
+                  replacement pod is available.
                 format: int32
                 maximum: 86400.0
                 minimum: 1.0
                 type: integer
               selector:
-                description: The Deployments by their labels (those of the Deployment, not of its pods).
+                description: |-
+                  Selects the Deployments to protect in the policy's namespace. Matches the labels of the Deployment, not of its
+                  pods, and must not be empty. Set exactly one of targetRef and selector.
                 nullable: true
                 properties:
                   matchExpressions:
@@ -133,33 +138,33 @@ spec:
                 type: object
               surgeReplicas:
                 default: 1
-                description: >-
-                  How many replicas are added at most while victims wait for their stand-ins
-                  (Scale).
+                description: |-
+                  Maximum number of replicas that Belay temporarily adds to a workload while its pods are held. Only applies if
+                  handover is Scale.
                 format: int32
                 maximum: 100.0
                 minimum: 1.0
                 type: integer
               targetRef:
-                description: The workload by name.
+                description: >-
+                  The workload to protect, in the policy's namespace. Set exactly one of
+                  targetRef and selector.
                 nullable: true
                 properties:
                   apiVersion:
-                    description: >-
-                      apps/v1, or argoproj.io/v1alpha1 for a Rollout, as autoscalers name their
-                      targets; may be left out.
+                    description: "API version of the workload: apps/v1 for a Deployment, or argoproj.io/v1alpha1 for a Rollout. Optional."
                     maxLength: 253
                     nullable: true
                     type: string
                   kind:
                     default: Deployment
-                    description: "Deployment, or Rollout (Argo Rollouts, with handover: Scale)."
+                    description: "Kind of the workload: Deployment, or Rollout for Argo Rollouts. A Rollout requires handover: Scale."
                     enum:
                     - Deployment
                     - Rollout
                     type: string
                   name:
-                    description: Its name.
+                    description: Name of the workload to protect.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -169,8 +174,8 @@ spec:
               trigger:
                 default: OnEviction
                 description: |-
-                  When a handover begins: OnEviction, when the eviction of a pod is asked for; OnDoom, also when the pod's node is
-                  seen to be about to go.
+                  When a handover starts. OnEviction starts it when a client requests the pod's eviction. OnDoom also starts it
+                  when Belay detects that the pod's node is about to be removed.
                 enum:
                 - OnEviction
                 - OnDoom
@@ -179,18 +184,25 @@ spec:
             x-kubernetes-validations:
             - message: set exactly one of targetRef and selector
               rule: has(self.targetRef) != has(self.selector)
-            - message: "selector must not be empty: to cover a whole namespace use the Helm value evictionHold.defaultPolicy"
+            - message: >-
+                selector must not be empty; to protect a whole namespace, use the Helm value
+                evictionHold.defaultPolicy
               rule: "!has(self.selector) || (has(self.selector.matchLabels) && size(self.selector.matchLabels) > 0) || (has(self.selector.matchExpressions) && size(self.selector.matchExpressions) > 0)"
             - message: >-
                 targetRef.apiVersion must be apps/v1 for a Deployment and argoproj.io/v1alpha1
                 for a Rollout
               rule: "!has(self.targetRef) || !has(self.targetRef.apiVersion) || self.targetRef.apiVersion.startsWith(self.targetRef.kind == 'Rollout' ? 'argoproj.io/' : 'apps/')"
           status:
-            description: What Belay found and did.
+            description: >-
+              Whether the policy protects its workloads, and the result of the most recent
+              handover.
             nullable: true
             properties:
               conditions:
-                description: TargetSupported, ZeroDowntimeUpdateStrategy, Protected.
+                description: |-
+                  Conditions of the policy. TargetSupported: the selected workloads exist and support the handover method.
+                  ZeroDowntimeUpdateStrategy: their update strategy can replace a pod without downtime. Protected: Belay protects
+                  all selected workloads. If a condition is not True, its message explains why.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -238,25 +250,27 @@ spec:
                   type: object
                 type: array
               lastHandover:
-                description: The last handover and how it ended.
+                description: The most recent handover that ended under this policy, and its outcome.
                 nullable: true
                 properties:
                   message:
-                    description: Why, in a sentence.
+                    description: Human-readable explanation of how the handover ended.
                     nullable: true
                     type: string
                   outcome:
-                    description: How it ended.
+                    description: |-
+                      How the handover ended, such as HandedOver, Expired or Failed. The values are those of status.outcome in an
+                      EvictionHold.
                     type: string
                   releasedAt:
-                    description: When the victim was released.
+                    description: Time when the hold was released and Belay started to allow the pod's eviction.
                     format: date-time
                     type: string
                   victim:
-                    description: The pod that was held.
+                    description: Name of the pod whose eviction was held.
                     type: string
                   workload:
-                    description: Its Deployment.
+                    description: Name of the workload that the held pod belonged to.
                     type: string
                 required:
                 - outcome
@@ -265,7 +279,7 @@ spec:
                 - workload
                 type: object
               observedGeneration:
-                description: The generation that the conditions speak of.
+                description: The metadata.generation of the policy that the conditions are based on.
                 format: int64
                 nullable: true
                 type: integer

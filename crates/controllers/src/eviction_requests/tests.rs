@@ -291,7 +291,8 @@ async fn denied_hold_is_retried_then_passed_to_next_responder() {
     assert!(stage.reported()["completionTime"].is_null());
     began(31);
     assert_eq!(stage.reconcile().await, (vec![CREATE.into(), RESPOND.into()], Some(15)));
-    let message = "NotRecorded: the hold could not be recorded; an eviction of the pod is answered by the webhook";
+    let message =
+        "NotRecorded: failed to create an EvictionHold; Belay's admission webhook will decide when the pod is evicted";
     assert_eq!(stage.reported()["message"], message);
     assert!(stage.reported()["completionTime"].is_string() && stage.counted("Completed"), "{}", stage.reported());
 }
@@ -313,7 +314,7 @@ async fn unprotected_pod_is_passed_to_next_responder() {
     unprotected["spec"] = json!({"replicas": 1});
     stage.sink().apply(project::deployment(&serde_json::from_value::<DeploymentSubset>(unprotected).unwrap()));
     assert_eq!(stage.reconcile().await, (vec![RESPOND.into()], None));
-    assert_eq!(stage.reported()["message"], "NotProtected: nothing holds the pod");
+    assert_eq!(stage.reported()["message"], "NotProtected: Belay is not holding this pod");
 }
 
 #[tokio::test]
@@ -339,7 +340,7 @@ async fn busy_pod_is_held_and_idle_state_is_confirmed_live() {
     assert_eq!(stage.reconcile().await.0, [GET_POD], "another job has begun");
     stage.stored.pod.lock()["metadata"]["annotations"] = json!({});
     assert_eq!(stage.reconcile().await.0, [GET_POD, RESPOND]);
-    assert_eq!(stage.reported()["message"], "Idle: nothing holds the pod");
+    assert_eq!(stage.reported()["message"], "Idle: Belay is not holding this pod");
 }
 
 #[tokio::test]

@@ -157,7 +157,7 @@ fn scale_policy_status_describes_the_surge() {
     let table = [
         (of(&three, None), "TargetSupported", "Supported", "web can be handed over"),
         (of(&three, None), "Protected", "Protected", "web (3 replicas, 4 during a handover)"),
-        (of(&three, None), "Protected", "Protected", "starts automatically"),
+        (of(&three, None), "Protected", "Protected", "replaces a pod without an eviction"),
         (of(&raised, None), "Protected", "Protected", "web (3 replicas, 4 during a handover)"),
         (
             of(&three, Some(&room)),

@@ -74,7 +74,7 @@ fn nodes_count_under_first_failing_plugin_most_common_first() {
     assert_eq!(because(&report), ["Resources 2", "Unschedulable 1", "Taints 1"]);
     let first = &report.pods[0].because[0];
     assert_eq!(first.example.as_deref(), Some("full-2"));
-    assert_eq!(first.message, "it asks for 2 cpu, and the most that is left on a node is 1500m (full-2)");
+    assert_eq!(first.message, "the pod requests 2 cpu, but full-2 has only 1500m free (the most among 2 nodes)");
 }
 
 #[test]

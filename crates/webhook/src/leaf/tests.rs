@@ -157,7 +157,7 @@ fn chain_error_is_reported_and_counted_once() {
     for second in [0, 10, 20] {
         leaf.tick(&resolver, at(second));
     }
-    assert!(ready(&leaf).unwrap_err().contains("of its chain expired at 2026-02-01T00:00:00Z"));
+    assert!(ready(&leaf).unwrap_err().contains("in the chain expired at 2026-02-01T00:00:00Z"));
     assert_eq!(metric_value(&leaf, REFUSED), Some(1.0));
 }
 
@@ -169,7 +169,7 @@ fn missing_ca_file_is_rejected_with_a_hint() {
     std::fs::remove_file(folder.path().join("ca.crt")).unwrap();
     leaf.tick(&resolver, at(0));
     let reason = ready(&leaf).unwrap_err();
-    assert!(reason.contains("ca.crt is missing or empty") && reason.contains("put the authority"), "{reason}");
+    assert!(reason.contains("ca.crt is missing or empty") && reason.contains("must contain the CA"), "{reason}");
     assert_eq!(metric_value(&leaf, REFUSED), Some(1.0));
 }
 
@@ -181,7 +181,7 @@ fn untrusted_certificate_is_served_but_not_ready() {
     leaf.tick(&resolver, at(0));
     let reason = ready(&leaf).unwrap_err();
     let expected =
-        "ValidatingWebhookConfiguration belay, webhook eviction.belay.dev: the serving certificate does not verify";
+        "ValidatingWebhookConfiguration belay, webhook eviction.belay.dev: the serving certificate failed verification";
     assert!(reason.starts_with(expected), "{reason}");
     assert_eq!(metric_value(&leaf, REFUSED), Some(0.0));
 }

@@ -145,7 +145,7 @@ async fn changed_cost_is_yielded_reported_and_counted() {
     assert_eq!((event["type"].as_str(), event["reason"].as_str()), (Some("Warning"), Some("DeletionCostConflict")));
     assert_eq!((event_object(event), &event["regarding"]["uid"]), ("Pod shop/web-1".to_owned(), &json!("web-1-uid")));
     let note = text(&event["note"]);
-    assert!(note.contains("set \"5\" in controller.kubernetes.io/pod-deletion-cost"), "{note}");
+    assert!(note.contains("set controller.kubernetes.io/pod-deletion-cost to \"5\""), "{note}");
     assert_eq!(stage.metric("conflicts_total").as_deref(), Some("1"));
     for value in ["6", "7"] {
         stage.annotate("web-1", &json!({COST: value}));

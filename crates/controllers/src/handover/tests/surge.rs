@@ -224,11 +224,12 @@ async fn rejected_surge_is_reported_in_hold_and_one_event() {
         (wake.duration_since(before).as_secs_f64().round() as i64, stored.get(HOLD)["status"]["message"].clone())
     };
     let (again, message) = look().await;
-    assert_eq!((again, message), (2, json!("a replica is about to be added to Deployment web to stand in for it")));
-    let refused = "no replica can be added to stand in for it, tried again and again: missing right to write Deployment \
+    assert_eq!((again, message), (2, json!("waiting for Belay to add a surge replica to Deployment web")));
+    let refused = "cannot add a surge replica (retrying): missing permission for Deployment \
         shop/web: deployments.apps \"web\" is forbidden; grant it in the chart's RBAC";
     for _ in 0..2 {
         assert_eq!(look().await, (15, json!(refused)));
+        assert_eq!(stored.get(HOLD)["status"]["conditions"][0]["type"], "WriteRejected");
     }
     let events = async {
         loop {
@@ -247,7 +248,8 @@ async fn rejected_surge_is_reported_in_hold_and_one_event() {
     settle(&stage, &stored).await;
     assert_eq!(stored.get(DEPLOYMENT)["spec"]["replicas"], 4);
     let message = stored.get(HOLD)["status"]["message"].clone();
-    assert!(!message.as_str().unwrap().contains("no replica"), "{message}");
+    assert!(!message.as_str().unwrap().contains("cannot add"), "{message}");
+    assert_eq!(stored.get(HOLD)["status"]["conditions"], json!([]));
 }
 
 #[tokio::test]

@@ -130,21 +130,21 @@ fn obstacle_reports_the_blocking_rule() {
     let own_pool = json!({"spec": {"nodeSelector": {"karpenter.sh/nodepool": "a"}}});
     let full = scene().node("n3", "a", &json!({})).pod("db-2", "n3", "4", &do_not_disrupt());
     let table = [
-        (scene().group_node("n2", "g", &json!({})), "n2 would take it, but is of another pool"),
+        (scene().group_node("n2", "g", &json!({})), "fits on n2, but that node is in another pool"),
         (
             settling.change("claim-n2", &json!({"status": {"lastPodEventTime": "2026-12-24T11:59:00Z"}})),
-            "but is inside its consolidateAfter",
+            "is still within its consolidateAfter period",
         ),
-        (full.change("n2", &json!({"spec": {"unschedulable": true}})), "keeps it off n2"),
+        (full.change("n2", &json!({"spec": {"unschedulable": true}})), "n2 is cordoned"),
         (
             scene()
                 .pod("db-2", "n2", "3", &json!({}))
                 .group_node("g1", "g", &json!({}))
                 .group_node("g2", "g", &json!({}))
                 .change("web-1", &own_pool),
-            "it asks for 500m cpu",
+            "the pod requests 500m cpu",
         ),
-        (scene().change("web-1", &disk), "the PersistentVolumeClaim data was not read"),
+        (scene().change("web-1", &disk), "PersistentVolumeClaim data"),
     ];
     for (scene, words) in table {
         let plan = scene.plan(&PlanOptions { destinations: Destinations::NodePool, ..PlanOptions::default() });
