@@ -132,7 +132,7 @@ pub fn manifests(data: &[u8]) {
             assert_eq!(names.len(), applied.pods.len());
             assert!(names.iter().all(|(namespace, name)| !namespace.is_empty() && !name.is_empty()));
         }
-        Ok(Err(too_much)) => assert!(too_much.to_string().ends_with("reduce the number of replicas")),
+        Ok(Err(too_much)) => assert!(too_much.to_string().ends_with("reduce the number of replicas in the file")),
         Err(error) => {
             let error = error.to_string();
             assert!(error.starts_with("cannot read a file") && !error.contains('\n'), "{error}");

@@ -228,7 +228,7 @@ fn invalid_or_oversized_manifest_is_rejected() {
             deployment(&format!("replicas: 20001, {TEMPLATE}")),
             "with Deployment shop/web, the manifests have 20001 pods, and Belay can simulate at most 20000",
         ),
-        (deployment(&format!("replicas: 4294967295, {TEMPLATE}")), "to 4294967295 pods"),
+        (deployment(&format!("replicas: 4294967295, {TEMPLATE}")), "have 4294967295 pods"),
         (deployment(&format!("replicas: 300, {large}")), "above the limit of 256 MiB"),
     ];
     for (text, words) in table {

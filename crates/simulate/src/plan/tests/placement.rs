@@ -144,7 +144,7 @@ fn obstacle_reports_the_blocking_rule() {
                 .change("web-1", &own_pool),
             "the pod requests 500m cpu",
         ),
-        (scene().change("web-1", &disk), "PersistentVolumeClaim data"),
+        (scene().change("web-1", &disk), "PersistentVolumeClaim data is missing from the input"),
     ];
     for (scene, words) in table {
         let plan = scene.plan(&PlanOptions { destinations: Destinations::NodePool, ..PlanOptions::default() });
